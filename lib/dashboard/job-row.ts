@@ -1,22 +1,19 @@
 import { outcomeOf } from '../jobs/record/outcome-facts.js';
-import { hasNextRun, type Attention } from '../jobs/reporting/job-attention.js';
+import { hasNextRun, type ReportedJob } from '../jobs/reporting/job-attention.js';
 import {
   describeHangingRun,
   describeOtherGivenUpRuns,
   explainIncomplete,
   explainOverdue,
-  isOfCurrentSchedule,
-  isRetriedInSeries,
-  isUnknown,
 } from '../jobs/reporting/job-messages.js';
-import { isUnattended, type JobStatus } from '../jobs/reporting/job-status.js';
+import { isRetriedInSeries, isUnknown } from '../jobs/reporting/run-situation.js';
+import { isUnattended } from '../jobs/reporting/job-status.js';
 import { describeRange, type NotDoneRange } from '../jobs/reporting/not-done.js';
 import { MAX_LOG_ENTRIES } from '../stores/support/shared-logs.js';
 import { summarizeProblem } from './problem-summary.js';
 import type { JobRow, NotDoneRow } from './protocol.js';
 import { findCurrentSchedule } from '../jobs/record/job-record.js';
-
-type ReportedJob = JobStatus & Partial<Attention>;
+import { hasRetryableRuns } from '../jobs/record/retry-series.js';
 
 const PAUSE_ADVICE = 'If it still does, pause the job until you have fixed the cause.';
 
@@ -70,9 +67,9 @@ export function toJobRow(job: ReportedJob, commandFlags: string): JobRow {
 }
 
 function toNotDoneRow(range: NotDoneRange, job: ReportedJob): NotDoneRow {
-  const { canRetry, retrying = [] } = job;
+  const { canRetry, record, retrying = [] } = job;
   const { first, last, count, result } = range;
-  const fitsSeries = canRetry && isOfCurrentSchedule(job, { first: Number(first), last: Number(last) });
+  const fitsSeries = canRetry && record && hasRetryableRuns(record, { first: Number(first), last: Number(last) });
   const isRetrying = fitsSeries && retrying.some((series) => series.first <= first && last <= series.last);
   return {
     ...range,

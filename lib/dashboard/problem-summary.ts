@@ -1,7 +1,9 @@
 import { formatTime } from '../common/errors.js';
 import { formatSpacedDuration } from '../common/format-duration.js';
 import type { IncompleteRun } from '../jobs/planning/incomplete-run.js';
-import { describeRuns, isRetriedInSeries, isUnknown, type ReportedJob } from '../jobs/reporting/job-messages.js';
+import { describeRuns } from '../jobs/reporting/job-messages.js';
+import type { ReportedJob } from '../jobs/reporting/job-attention.js';
+import { isRetriedInSeries, isUnknown } from '../jobs/reporting/run-situation.js';
 import { isUnattended, type JobRun } from '../jobs/reporting/job-status.js';
 
 const RESULTS: Readonly<Record<IncompleteRun['result'], string>> = {

@@ -14,7 +14,7 @@ import {
 import type { Execution } from './job-transitions.js';
 import { contains, spanAt, subtract, within, type Span } from './span.js';
 import { findNotDoneSpans, findOutcomes } from './outcome-facts.js';
-import { isNotDone } from './outcomes.js';
+import { isNotDone, type OutcomeSpan } from './outcomes.js';
 import { merge } from './record-merge.js';
 import { findDisplacedRequest, findRequest, findRequests, requested, requestStarted } from './requested-runs.js';
 import type { TimeEntry } from './time-entry.js';
@@ -53,15 +53,28 @@ export function findDisplacedSeries({ series = [] }: JobRecord): RetrySeries | u
 
 /** Returns the spans whose scheduled times the series has yet to complete, oldest first. */
 export function findRemainingSpans(record: JobRecord, series: RetrySeries): Span[] {
-  const open = findOutcomes(record).filter(
-    (span) => isNotDone(span) && span.outcome !== 'unknown' && span.schedule === series.schedule,
-  );
-  // A request can outlast the stored outcome of its time.
-  const completed = findRequests(record, 'done').map(({ time }) => spanAt(time));
+  const open = findRetryableOutcomes(record, series.schedule);
   // The operator has not checked the delayed runs, so none that has started is repeated.
   const unstarted = open.filter(({ outcome }) => outcome === 'missed' || outcome === 'skipped');
   const delayed = delayedSpansOf(series).flatMap((span) => within(unstarted, span));
-  const spans = [...within(open, series), ...delayed];
+  return withoutCompletedRequests(record, [...within(open, series), ...delayed]);
+}
+
+/** Whether a retry of this range would start a run. It leaves out unknown runs, and those of a replaced schedule. */
+export function hasRetryableRuns(record: JobRecord, range: Span): boolean {
+  const open = findRetryableOutcomes(record, scheduleIdOf(currentScheduleOf(record)));
+  return withoutCompletedRequests(record, within(open, range)).length > 0;
+}
+
+function findRetryableOutcomes(record: JobRecord, schedule: string): OutcomeSpan[] {
+  return findOutcomes(record).filter(
+    (span) => isNotDone(span) && span.outcome !== 'unknown' && span.schedule === schedule,
+  );
+}
+
+/** A request can outlast the stored outcome of its time. */
+function withoutCompletedRequests(record: JobRecord, spans: readonly Span[]): Span[] {
+  const completed = findRequests(record, 'done').map(({ time }) => spanAt(time));
   return spans.flatMap((span) => subtract(span, completed));
 }
 

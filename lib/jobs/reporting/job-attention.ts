@@ -39,6 +39,9 @@ export interface Attention {
 
 export type WatchedJob = JobStatus & Attention;
 
+/** The command line and the dashboard don't know which instances have a job. */
+export type ReportedJob = JobStatus & Partial<Attention>;
+
 export function toAttention(record: JobRecord, status: JobStatus, hasJob: boolean, now: number): Attention {
   const { overdue, incomplete, givenUp, paused, runs } = status;
   const latest = latestEntry(record, now);
@@ -82,11 +85,11 @@ export function toAttention(record: JobRecord, status: JobStatus, hasJob: boolea
 }
 
 /** The pause has ended, but no instance has noticed that yet. Only an instance can calculate the next time. */
-export function isResuming({ record, paused, off }: JobStatus & Partial<Attention>): boolean {
+export function isResuming({ record, paused, off }: ReportedJob): boolean {
   return record !== undefined && !paused && !off && isSuspended(record, currentScheduleOf(record));
 }
 
-export function hasNextRun(job: JobStatus & Partial<Attention>): boolean {
+export function hasNextRun(job: ReportedJob): boolean {
   return job.nextAt !== undefined || isResuming(job);
 }
 

@@ -1,27 +1,21 @@
 import { formatTime } from '../../common/errors.js';
 import { formatCompactDuration } from '../../common/format-duration.js';
-import { toShellWord } from '../../common/printable.js';
 import { quote } from '../../common/redact.js';
 import { MAX_LOG_ENTRIES } from '../../stores/support/shared-logs.js';
 import { HANGING_ADVICE } from '../hanging-advice.js';
 import { OVERDUE_GRACE_MS } from '../schedule/job-periods.js';
-import { spanOf, type IncompleteRun } from '../planning/incomplete-run.js';
-import { currentScheduleOf, findTime, MOST_REQUESTS } from '../record/job-record.js';
-import { contains, within, type Span } from '../record/span.js';
-import { outcomeOf } from '../record/outcome-facts.js';
-import { findRemainingSpans, findSeriesUnderWay, newSeries } from '../record/retry-series.js';
-import { hasNextRun, type Attention } from './job-attention.js';
-import { isUnattended, type JobRun, type JobStatus } from './job-status.js';
+import { beginsAfterClosedRun, type IncompleteRun } from '../planning/incomplete-run.js';
+import { currentScheduleOf, findTime } from '../record/job-record.js';
+import { adviseOnEarlierTime, adviseOnRemoval, CLI, commandFor } from './advised-commands.js';
+import type { ReportedJob } from './job-attention.js';
+import type { JobRun, JobStatus } from './job-status.js';
 import { findOpenCalls } from './open-calls.js';
+import { adviseOnIncomplete } from './run-advice.js';
+import { isUnknown } from './run-situation.js';
 
 /* The reports about jobs in the log, on the command line and on the dashboard. */
 
-const CLI = 'npx nestjs-fenced-lock';
-export const COMMAND = `${CLI} jobs`;
 const NAMED_ATTEMPTS = 3;
-
-/** The command line and the dashboard don't know which instances have a job. */
-export type ReportedJob = JobStatus & Partial<Attention>;
 
 /** Returns the one report about a job, with the cause and what to do. Undefined if the job has no problem. */
 export function describeProblem(job: ReportedJob, flags: string): string | undefined {
@@ -32,15 +26,6 @@ export function describeProblem(job: ReportedJob, flags: string): string | undef
   const time = describeFirstTime(job.incomplete);
   const state = isUnknown(job) ? 'is known to be completed' : 'is completed';
   return `No run of ${subject} ${state} for ${time}: ${explainIncomplete(job)}${adviseOnIncomplete(job, flags)}`;
-}
-
-/** Whether the store may have lost a completion of the incomplete run, so that `--if-incomplete` refuses it. */
-export function isUnknown({ record, incomplete, isLoop }: ReportedJob): boolean {
-  if (isLoop) return false;
-  const { scheduledAt, range, requested, resolveOnly } = incomplete!;
-  return (
-    record !== undefined && !range && !requested && !resolveOnly && outcomeOf(record, Number(scheduledAt)) === 'unknown'
-  );
 }
 
 /** Lists the runs that were given up, except for the one that `describeProblem` explains. */
@@ -67,11 +52,6 @@ export function describeRuns(run: IncompleteRun): string {
 
 function describeFirstTime(run: IncompleteRun): string {
   return `${beginsAfterClosedRun(run) ? 'the scheduled time after ' : ''}${formatTime(run.scheduledAt)}`;
-}
-
-/** The rest of a range begins 1 ms after the run that has left it, until an instance finds the next scheduled time. */
-function beginsAfterClosedRun({ scheduledAt, range }: IncompleteRun): boolean {
-  return range !== undefined && range.count === undefined && scheduledAt.getUTCMilliseconds() === 1;
 }
 
 /** A job can have this problem beside the one of `describeProblem`. Undefined if no run hangs. */
@@ -134,77 +114,6 @@ function describeLostAttempts({ runs }: ReportedJob): string {
 function isLoopInterrupted({ record, incomplete }: ReportedJob): boolean {
   const entry = record && findTime(record, Number(incomplete!.scheduledAt));
   return entry?.type === 'loop' && entry.state === 'lost';
-}
-
-/** Returns sentences that each begin with a space. */
-function adviseOnIncomplete(job: ReportedJob, flags: string): string {
-  const { retry, blockedBy, requested, resolveOnly, harmless, range, scheduledAt } = job.incomplete!;
-  // By the time somebody reads this, other runs can be open, and a range can have grown. So each command names its times.
-  const first = scheduledAt.toISOString();
-  const retryFlags = toRetryFlags(beginsAfterClosedRun(job.incomplete!) ? undefined : Number(scheduledAt));
-  const resolveFlags = `--resolve --at ${range ? `${first}/${range.last.toISOString()}` : first}`;
-  const command = commandFor(job.name, flags);
-  const removal = adviseOnRemoval(command);
-  if (retry === 'delayed') return '';
-  if (job.interruptions)
-    return ` If it still does, run \`${command} --pause\`, fix the cause, and then run \`--resume\`.`;
-  if (harmless && !job.overdue) return ' That run has succeeded since, so nothing has to be done.';
-  if (blockedBy) return ` To give this run up, run \`${command} ${resolveFlags}\`.`;
-  if (isUnattended(job))
-    return ` No instance has had the job since. ${removal} Otherwise, start an instance that has it.`;
-  if (isRetriedInSeries(job)) return ' The retry of its range is under way.';
-  if (retry && job.hasJob) return '';
-  // The command line can't tell whether an instance is about to repeat the run, which `--forget` would drop.
-  if (retry)
-    return job.overdue || job.hasJob === false ? ` ${removal}` : ' If no instance has the job any more, start one.';
-  if (job.isFrequent && !job.overdue && !requested && !job.givenUp)
-    return ' This run is not repeated, but the next one is due within minutes.';
-  if (requested && job.record && outcomeOf(job.record, Number(scheduledAt)) === 'done')
-    return ` An earlier run has completed this time. Check what this one has done, and then run \`${command} ${resolveFlags}\`.`;
-  const isOff = !hasNextRun(job) && !job.paused;
-  if (range && !resolveOnly && !isOff && isOfCurrentSchedule(job, spanOf(job.incomplete!)))
-    return ` Check what was done. Then run \`${command} ${toRangeFlags(spanOf(job.incomplete!))}\` to start them one after the other, or \`${resolveFlags}\` to mark all of them as resolved.`;
-  if (range && !resolveOnly && !isOff)
-    return ` Check what was done. Then run \`${command} ${retryFlags}\` to start the first of them, or \`${resolveFlags}\` to mark all of them as resolved.`;
-  if (isUnknown(job) && !isOff)
-    return ` The lock store may have lost its result, so only your own data shows whether it is completed. If it is, run \`${command} ${resolveFlags}\`. If not, use \`--retry\` in place of \`--resolve\`.`;
-  const effect = job.isLoop ? 'repeat the unfinished calls' : 'start it again from the beginning';
-  const action =
-    resolveOnly || isOff
-      ? `do the rest in another way, and run \`${command} ${resolveFlags}\``
-      : `run \`${command} ${retryFlags}\` to ${effect}, or \`${resolveFlags}\` if nothing is left to do`;
-  const lateStart = awaitsLateTimer(job)
-    ? ' If a machine has slept through that time, its late timer can still start the run.'
-    : '';
-  const wait =
-    job.runningMs && !resolveOnly && !isOff
-      ? ` A retry can't start before the present run has ended. ${HANGING_ADVICE}`
-      : '';
-  return `${lateStart}${wait} Check what was done. Then ${action}.`;
-}
-
-/** Whether the retry of a range is going to start the incomplete run. */
-export function isRetriedInSeries({ record, incomplete }: ReportedJob): boolean {
-  if (!record || !incomplete) return false;
-  return findSeriesUnderWay(record).some(
-    (series) =>
-      contains(series, spanOf(incomplete)) && within(findRemainingSpans(record, series), spanOf(incomplete)).length > 0,
-  );
-}
-
-/** The retry of a range leaves out the runs of a replaced schedule, so they need other advice. */
-export function isOfCurrentSchedule({ record }: ReportedJob, span: Span): boolean {
-  return record !== undefined && findRemainingSpans(record, newSeries(record, span, 0)).length > 0;
-}
-
-/** A miss without a cause means that an instance had the job at that time, and its scheduler has not called it yet. */
-function awaitsLateTimer({ incomplete, givenUp }: ReportedJob): boolean {
-  const { result, attempts, cause, requested } = incomplete!;
-  return result === 'missed' && attempts === 0 && !cause && !requested && !givenUp;
-}
-
-function adviseOnRemoval(command: string): string {
-  return `If the job was removed on purpose, run \`${command} --forget\`, which also drops the runs that it still owes.`;
 }
 
 const MISS_CAUSES = {
@@ -291,10 +200,6 @@ export function explainOverdue(job: ReportedJob, flags: string): string {
   return `${summary} ${run}: ${explainIncomplete(job)}${adviseOnIncomplete(job, flags)}`;
 }
 
-export function commandFor(job: string, flags: string): string {
-  return `${COMMAND} ${toShellWord(job)}${flags}`;
-}
-
 function describeLastRun(job: ReportedJob, flags: string): string {
   const { name, hasJob } = job;
   const [run] = job.runs;
@@ -335,29 +240,6 @@ export function describeRecovery(name: string): string {
   return `The scheduled job ${name} runs again.`;
 }
 
-/** Returns what to do about a time that only an operator can still start. */
-export function adviseOnEarlierTime(name: string, time: number | undefined, canRetry: boolean, flags: string): string {
-  // Only the command checks whether the time is completed by then.
-  if (!canRetry) return 'call the method yourself with that time';
-  return `run \`${commandFor(name, flags)} ${toRetryFlags(time)}\``;
-}
-
-/** Like `adviseOnEarlierTime`, for each time of the current schedule in this span. */
-export function adviseOnTimes(name: string, span: Span, canRetry: boolean, flags: string): string {
-  if (span.first === span.last) return adviseOnEarlierTime(name, span.first, canRetry, flags);
-  if (!canRetry) return 'call the method yourself with each of these times';
-  return `run \`${commandFor(name, flags)} ${toRangeFlags(span)}\``;
-}
-
-function toRangeFlags({ first, last }: Span): string {
-  return `--retry --at ${new Date(first).toISOString()}/${new Date(last).toISOString()} --if-incomplete`;
-}
-
-/** With `--if-incomplete`, the command is safe however late somebody runs it. */
-function toRetryFlags(time: number | undefined): string {
-  return `--retry --at ${time === undefined ? '<time>' : new Date(time).toISOString()} --if-incomplete`;
-}
-
 /** For a time that is not the latest one any more, so that neither `catchUp` nor a plain retry starts it. */
 export function describeEarlierRun(job: ReportedJob, incomplete: IncompleteRun, flags: string): string {
   const { name } = job;
@@ -383,75 +265,6 @@ export function explainEarlierRun(job: ReportedJob, incomplete: IncompleteRun): 
   const reason =
     record && currentScheduleOf(record).catchesUpAll ? '`catchUp` has given it up' : 'a later scheduled time has come';
   return `The run of ${name} at ${formatTime(scheduledAt)} was not completed. ${cause}${describeOtherCalls(job, incomplete, false)} It does not start again, because ${reason}.`;
-}
-
-export function describeFullRequests(oldestTime: number): string {
-  return `a job keeps ${MOST_REQUESTS} requests, and the one for ${formatTime(new Date(oldestTime))} is still open. Wait for its run, or resolve it.`;
-}
-
-export function describePause({ name, paused }: JobStatus): string {
-  return `${name} is paused since ${formatTime(paused!.since)}, by ${paused!.by}. To let it run again, use \`--resume\`.`;
-}
-
-/** Must get the job as it was before the end of its pause. Only an instance with the job can list each time. */
-export function describeDroppedTimes(job: JobStatus & Attention, now: Date, flags: string): string {
-  const { name, schedule, droppedFrom, paused, canRetry } = job;
-  if (!droppedFrom) return 'No scheduled time was dropped.';
-  const first = droppedFrom > paused!.since ? Number(droppedFrom) : undefined;
-  return (
-    `The pause has dropped the scheduled times (${schedule}) from ${formatTime(droppedFrom)} until ${formatTime(now)}. ` +
-    `If their work is needed, ${adviseOnEarlierTime(name, first, canRetry, flags)}, and do the same for each other scheduled time of that period.`
-  );
-}
-
-export function describeIgnoredPause(name: string): string {
-  return `An earlier release of nestjs-fenced-lock has run ${name} last. Its instances ignore the pause, so update or stop them.`;
-}
-
-export function describeZones(name: string, text: string, zone: string, otherZone: string): string {
-  return (
-    `This instance schedules ${name} (${text}) in the time zone ${zone}, and another process has done so in ${otherZone}. ` +
-    'If that process keeps running, the job runs once for each zone. Add the `timeZone` in which it is meant to run to its @Cron.'
-  );
-}
-
-/** The last run of a schedule that this instance does not have. */
-export interface OtherRun {
-  readonly time: number;
-  readonly schedule: string;
-  readonly ownSchedule: string;
-}
-
-function describeOtherRun(name: string, { time, schedule, ownSchedule }: OtherRun): string {
-  return `${name} has started for ${formatTime(new Date(time))} with another schedule (${schedule}) than this instance has (${ownSchedule})`;
-}
-
-export function describeTwoSchedules(name: string, run: OtherRun): string {
-  return `${describeOtherRun(name, run)}. Each schedule gets its own runs, so the work of a period can be done twice. Give all instances the same schedule.`;
-}
-
-export function describeCloseRuns(name: string, run: OtherRun, ownTime: number, flags: string): string {
-  const command = commandFor(name, flags);
-  return (
-    `${describeOtherRun(name, run)}, and starts here at ${formatTime(new Date(ownTime))}. ` +
-    'If both times stand for the same period, its work is done twice. ' +
-    `To prevent that, check that \`${command}\` shows the first run as done. Then run \`${command} --pause\` before the second time, and \`--resume\` after it. A later pause would drop other runs.`
-  );
-}
-
-export const SUMMARY_RETRY =
-  'completed runs lie between those that were given up. Ask for each open run by its time, with `--at` or `{ at }`, and then mark the range as resolved.';
-export const UNCOUNTED_RETRY =
-  'only an instance that has the job can find the first open run of this range. Try again in a few seconds, or give the time with `--at` or `{ at }`.';
-
-export const UNKNOWN_RETRY =
-  'it is unknown whether a run has completed this time. It is too old, its schedule was off or not deployed yet, an earlier release has handled it or has had the job since, or the lock store has lost data. Look at your own data. If the work is not done, ask again without `--if-incomplete` or `ifIncomplete`.';
-
-export function describeRefusedRetry({ isLoop }: Attention): string {
-  const rule = isLoop
-    ? 'a loop can be repeated only for its latest scheduled time, and within the `catchUp` that it had then. Otherwise, the marks of its completed calls may have expired.'
-    : 'only a `@Cron` method with an expression, and without its own `once` or `oncePerTick`, can be repeated.';
-  return `${rule} Do the work in another way, and mark the run as resolved.`;
 }
 
 /** Each result of a key function is a job of its own, and no instance returns an earlier date again. */

@@ -4,18 +4,11 @@ import { currentScheduleOf, isDoneOrResolved, START_GRACE_MS, type JobRecord } f
 import { contains, spanAt, type Span } from '../record/span.js';
 import type { NotDoneSpan } from '../record/outcomes.js';
 import { findRequests } from '../record/requested-runs.js';
-import { findSeriesUnderWay } from '../record/retry-series.js';
+import { findSeriesUnderWay, hasRetryableRuns } from '../record/retry-series.js';
 import { isWaiting } from '../record/time-entry.js';
 import type { WatchedJob } from './job-attention.js';
-import {
-  adviseOnEarlierTime,
-  adviseOnTimes,
-  COMMAND,
-  commandFor,
-  describeEarlierRun,
-  explainEarlierRun,
-  isOfCurrentSchedule,
-} from './job-messages.js';
+import { describeEarlierRun, explainEarlierRun } from './job-messages.js';
+import { adviseOnEarlierTime, adviseOnTimes, COMMAND, commandFor } from './advised-commands.js';
 import { describeRange, toNotDoneRange, type NotDoneRange } from './not-done.js';
 
 /* The reports about ranges of scheduled times that are not done. */
@@ -122,7 +115,7 @@ export function adviseOnList(job: WatchedJob, now: number, flags: string): strin
   const { name, nextAt, incomplete, record } = job;
   // The retry of a range has its own report.
   const isRetried = (span: Span): boolean =>
-    findSeriesUnderWay(record).some((series) => contains(series, span)) && isOfCurrentSchedule(job, span);
+    findSeriesUnderWay(record).some((series) => contains(series, span)) && hasRetryableRuns(record, span);
   const notDone = (job.notDone ?? []).filter((range) => !isRetried(toSpan(range)));
   const underWay = findTimesUnderWay(record, now);
   const waiting = notDone.filter(({ first }) => underWay.some((span) => contains(span, spanAt(Number(first)))));
@@ -158,15 +151,15 @@ function findTimesUnderWay(record: JobRecord, now: number): Span[] {
 
 /** Returns what to do about the times that are not done. */
 function adviseOnRanges(job: WatchedJob, ranges: readonly NotDoneRange[], flags: string): string {
-  const { name, canRetry } = job;
+  const { name, canRetry, record } = job;
   const known = ranges.filter(({ result }) => result !== 'unknown');
   const sentences: string[] = [];
   if (known.some(({ result }) => result === 'failed' || result === 'lost'))
     sentences.push('Check what the failed and lost runs have done.');
-  const current = known.map(toSpan).filter((span) => isOfCurrentSchedule(job, span));
+  const current = known.map(toSpan).filter((span) => hasRetryableRuns(record, span));
   if (current.length > 0)
     sentences.push(adviseOnSpan(job, { first: current[0]!.first, last: current.at(-1)!.last }, flags));
-  const replaced = known.filter((range) => !isOfCurrentSchedule(job, toSpan(range)));
+  const replaced = known.filter((range) => !hasRetryableRuns(record, toSpan(range)));
   if (replaced.length > 0)
     sentences.push(
       `Another schedule has had ${replaced.map(describeRange).join(' and ')}. A run of the current schedule may have done the same work, and a retry would then do it twice. ` +
@@ -180,8 +173,8 @@ function adviseOnRanges(job: WatchedJob, ranges: readonly NotDoneRange[], flags:
 }
 
 export function describeGivenUpTimes(job: WatchedJob, span: Span, flags: string): string {
-  const { name, canRetry } = job;
-  const advice = isOfCurrentSchedule(job, span)
+  const { name, canRetry, record } = job;
+  const advice = hasRetryableRuns(record, span)
     ? adviseOnTimes(name, span, canRetry, flags)
     : `${adviseOnEarlierTime(name, span.first, canRetry, flags)}, and do the same for the other times`;
   return (

@@ -12,7 +12,7 @@ import { overlaps, spanAt, within, type Span } from '../record/span.js';
 import { findNotDoneSpans, findOutcomes } from '../record/outcome-facts.js';
 import { findFailedRun, findRemainingSpans, findSeriesUnderWay } from '../record/retry-series.js';
 import type { WatchedJob } from './job-attention.js';
-import { adviseOnTimes, commandFor } from './job-messages.js';
+import { adviseOnTimes, commandFor } from './advised-commands.js';
 
 /* The reports about the retry of a range. */
 

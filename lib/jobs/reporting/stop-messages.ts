@@ -6,7 +6,7 @@ import { currentScheduleOf, findTime, START_GRACE_MS, type JobRecord } from '../
 import { findRequests } from '../record/requested-runs.js';
 import { asLost } from '../record/time-entry.js';
 import type { WatchedJob } from './job-attention.js';
-import { commandFor } from './job-messages.js';
+import { commandFor } from './advised-commands.js';
 
 /* The messages for an operator who stops a run. After a long run, `catchUp` starts a later time in its place. */
 

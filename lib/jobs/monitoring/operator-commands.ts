@@ -1,0 +1,241 @@
+import { isDate } from 'node:util/types';
+import { LockOptionsError } from '../../common/errors.js';
+import { canRetry, lastExecutionOf, spanOf, type IncompleteRun } from '../planning/incomplete-run.js';
+import {
+  findResolvableParts,
+  findResolvableTimes,
+  findTimeToResolve,
+  findUndecidedRun,
+  latestUndecidedTime,
+  withResolvedRetry,
+} from '../planning/open-decisions.js';
+import { findWaitingSpans } from '../planning/waiting-runs.js';
+import { currentScheduleOf, findTime, START_GRACE_MS, type Decision, type JobRecord } from '../record/job-record.js';
+import { decided, forgotten, paused, resumed, withEntry, type Transition } from '../record/job-transitions.js';
+import { spanResolved } from '../record/ledger-transitions.js';
+import { liesBetweenRuns, outcomeOf } from '../record/outcome-facts.js';
+import { withOutcomes } from '../record/outcome-transitions.js';
+import { findDisplacedRequest, findRequest, isOpenRequest, requested, requestEnded } from '../record/requested-runs.js';
+import {
+  findDisplacedSeries,
+  findSeriesUnderWay,
+  hasRetryableRuns,
+  newSeries,
+  withSeries,
+} from '../record/retry-series.js';
+import { contains, spanAt, within, type Span } from '../record/span.js';
+import {
+  describeFullRequests,
+  describeIgnoredPause,
+  describeRefusedRetry,
+  SUMMARY_RETRY,
+  UNCOUNTED_RETRY,
+  UNKNOWN_RETRY,
+} from '../reporting/command-messages.js';
+import { describeFullSeries } from '../reporting/series-messages.js';
+import { isPauseIgnored, toNoteEvent } from '../storage/compatibility.js';
+import type { JobHistory } from '../storage/job-history.js';
+import type { JobRecords } from '../storage/job-records.js';
+import type { JobContext } from '../job.js';
+import type { JobOverview, ListedJob } from './job-overview.js';
+import { classifyRequestedTime, classifyShownRun, findGivenUpRun, isShownRequest } from './retry-choices.js';
+
+/** The text must fit into an entry of a log, even if JSON takes six characters for each of its own. */
+const LONGEST_REQUESTER = 70;
+
+/** Records the decisions of operators. Each command reads the jobs first, and can throw `LockUnavailableError`. */
+export class OperatorCommands {
+  constructor(
+    private readonly context: JobContext,
+    private readonly history: JobHistory,
+    private readonly records: JobRecords,
+    private readonly overview: JobOverview,
+  ) {}
+
+  /** Removes a job until it runs again. Returns false if there is no job with this name. */
+  async forget(name: string): Promise<boolean> {
+    const job = await this.#find(name);
+    if (!job) return false;
+    // The former names of a renamed loop would come back as overdue jobs without their successor.
+    for (const { record, events } of [...this.overview.formerStatesOf(job.record), job]) {
+      const { id, variant, name: log } = record.label;
+      const at = Math.max(events.at(-1)?.at ?? 0, this.history.now);
+      await this.history.append(log, 'forgotten', { at, schedule: '', id, variant, recorded: true });
+      await this.#change({ record }, forgotten);
+    }
+    return true;
+  }
+
+  /** Records the decision of an operator. Returns undefined if the job has no incomplete run, or one for another time. */
+  async decide(name: string, kind: Decision['kind'], expected: Date | undefined): Promise<JobRecord | undefined> {
+    if (expected !== undefined && !(Number(expected) > 0)) {
+      throw new LockOptionsError('scheduledAt', expected, 'give the Date in `incomplete.scheduledAt` of the job.');
+    }
+    const job = await this.#find(name);
+    if (!job) return undefined;
+    const time = Number(expected ?? job.status.incomplete?.scheduledAt ?? latestUndecidedTime(job.record, job.now));
+    if (kind === 'retry') return this.#retryShownRun(job, time);
+    const givenUp = isShownRequest(job, time) ? undefined : findGivenUpRun(job, time);
+    return this.#resolve(job, givenUp ? spanOf(givenUp) : spanAt(time));
+  }
+
+  /**
+   * Records that an operator asks for a run for this time. Returns undefined if there is no job with this name.
+   * @param ifIncomplete also returns undefined if the time is completed or resolved
+   */
+  async request(name: string, scheduledAt: Date, ifIncomplete: boolean): Promise<JobRecord | undefined> {
+    const time = isDate(scheduledAt) ? scheduledAt.getTime() : NaN;
+    const job = await this.#find(name);
+    if (Number.isNaN(time))
+      throw new LockOptionsError('time of the retry', scheduledAt, 'give a scheduled time that has passed, as a Date.');
+    if (!job) return void this.#checkHasPassed(scheduledAt);
+    switch (classifyRequestedTime(job, time, ifIncomplete)) {
+      case 'needless':
+        return undefined;
+      case 'unknown':
+        this.#checkHasPassed(scheduledAt);
+        throw new LockOptionsError('time of the retry', scheduledAt, UNKNOWN_RETRY);
+      case 'latest run':
+        return this.#decideOnTime(job, 'retry', time);
+      case 'other time':
+        this.#checkHasPassed(scheduledAt);
+        return this.#requestEarlier(job, scheduledAt, ifIncomplete);
+    }
+  }
+
+  /** Records that an operator asks for each run in this range that is not done. Returns undefined if it has none. */
+  async requestRange(name: string, at: Date, until: Date): Promise<JobRecord | undefined> {
+    if (!isDate(at) || !isDate(until) || !(Number(at) >= 0 && at <= until))
+      throw new LockOptionsError('range of the retry', until, 'give `at` and `until` as Dates, with `at` first.');
+    const job = await this.#find(name);
+    if (!job) return undefined;
+    const { record, now } = job;
+    if (!canRetry(record)) throw toRefusedRetry(job);
+    // The operator can't have checked a run that fails after the request.
+    let series = newSeries(record, { first: Number(at), last: Math.min(Number(until), now - START_GRACE_MS) }, now);
+    if (series.first > series.last)
+      throw new LockOptionsError('range of the retry', at, 'let it begin at a time that has passed.');
+    const running = record.times.find(({ time, state }) => state === 'running' && contains(series, spanAt(time)));
+    // A backlog of `catchUp` can lie anywhere in the range, and such a job may repeat its runs anyway.
+    if (running && running.catchUpUntil === undefined) series = { ...series, last: running.time - 1 };
+    if (series.first > series.last) return undefined;
+    // The times of a downtime are recorded only after its end.
+    const hasUnrecordedTimes = (currentScheduleOf(record).nextAt ?? Infinity) <= series.last;
+    if (!hasUnrecordedTimes && !hasRetryableRuns(record, series)) return undefined;
+    const isRepeated = findSeriesUnderWay(record).some(
+      ({ first, last, schedule }) => first === series.first && last === series.last && schedule === series.schedule,
+    );
+    if (isRepeated) return record;
+    const displaced = findDisplacedSeries(record);
+    if (displaced) throw new LockOptionsError('retry of job', name, describeFullSeries(displaced));
+    return this.#change(job, (current, changedAt) => withSeries(current, series, changedAt));
+  }
+
+  /** Resolves the open runs in this span, and no others. Returns undefined if it has none. */
+  async resolve(name: string, span: Span): Promise<JobRecord | undefined> {
+    const job = await this.#find(name);
+    return job && this.#resolve(job, span);
+  }
+
+  /** @param by undefined resumes the job. Returns undefined if there is no job with this name. */
+  async setPause(name: string, by: string | undefined): Promise<JobRecord | undefined> {
+    const job = await this.#find(name);
+    if (!job) return undefined;
+    const change: Transition = (current, now) =>
+      by === undefined ? resumed(current, now) : paused(current, by.slice(0, LONGEST_REQUESTER), now);
+    const record = await this.#change(job, change);
+    if (by !== undefined && isPauseIgnored(job.events)) this.context.log.warn(describeIgnoredPause(name));
+    return record;
+  }
+
+  async #resolve(job: ListedJob, span: Span): Promise<JobRecord | undefined> {
+    const { record, status, now } = job;
+    if (liesBetweenRuns(record, span)) return undefined;
+    const givenUp = (status.givenUp ?? []).flatMap((run) => findResolvableParts(run, span));
+    const requests = (record.requests ?? []).filter(
+      (request) => isOpenRequest(request) && request.state !== 'running' && contains(span, spanAt(request.time)),
+    );
+    const time = findTimeToResolve(record, span, now);
+    const decidedRecord = time === undefined ? undefined : await this.#decideOnTime(job, 'resolved', time);
+    const waiting = within(findWaitingSpans(record, now), span);
+    const parts = [...givenUp, ...waiting.filter(({ first }) => first !== time)];
+    const resolved = [...parts, ...findResolvableTimes(decidedRecord ?? record, span)];
+    if (resolved.length + requests.length === 0) return decidedRecord;
+    return this.#change(job, (current, at) => {
+      const ended = requests.reduce((each, request) => requestEnded(each, request, 'resolved', at), current);
+      const closed = parts.reduce((each, part) => spanResolved(each, part, at), ended);
+      return withOutcomes(
+        withResolvedRetry(closed, resolved, at),
+        resolved.map((part) => ({ ...part, outcome: 'resolved' })),
+        at,
+      );
+    });
+  }
+
+  async #retryShownRun(job: ListedJob, time: number): Promise<JobRecord | undefined> {
+    switch (classifyShownRun(job, time)) {
+      case 'request':
+        return this.#change(job, (record, now) => requested(record, time, now, outcomeOf(record, time) !== 'done'));
+      case 'given-up run':
+        return this.#retryGivenUp(job, findGivenUpRun(job, time)!);
+      case 'latest run':
+        return this.#decideOnTime(job, 'retry', time);
+      case 'nothing':
+        return undefined;
+    }
+  }
+
+  #checkHasPassed(time: Date): void {
+    if (Number(time) <= 0 || Number(time) + START_GRACE_MS > this.history.now)
+      throw new LockOptionsError('time of the retry', time, 'give a scheduled time that has passed.');
+  }
+
+  #retryGivenUp(job: ListedJob, { scheduledAt, range }: IncompleteRun): Promise<JobRecord> {
+    if (range?.includesCompleted) throw new LockOptionsError('retry of job', job.status.name, SUMMARY_RETRY);
+    if (range && !range.count) throw new LockOptionsError('retry of job', job.status.name, UNCOUNTED_RETRY);
+    return this.#requestEarlier(job, scheduledAt, true);
+  }
+
+  #requestEarlier(job: ListedJob, scheduledAt: Date, ifIncomplete: boolean): Promise<JobRecord> {
+    const { name } = job.status;
+    const time = scheduledAt.getTime();
+    if (!canRetry(job.record)) throw toRefusedRetry(job);
+    const states = [findTime(job.record, time)?.state, findRequest(job.record, time)?.state];
+    if (states.includes('running'))
+      throw new LockOptionsError('time of the retry', scheduledAt, 'its run has not ended yet.');
+    const displaced = findDisplacedRequest(job.record, time);
+    if (displaced) throw new LockOptionsError('retry of job', name, describeFullRequests(displaced.time));
+    return this.#change(job, (record, now) => requested(record, time, now, ifIncomplete));
+  }
+
+  /** The record must have an entry for this time. */
+  async #decideOnTime(job: ListedJob, kind: Decision['kind'], time: number): Promise<JobRecord | undefined> {
+    const { entry, run } = findUndecidedRun(job.record, time, job.now) ?? {};
+    if (!entry || !run) return undefined;
+    if (kind === 'retry' && run.resolveOnly) throw toRefusedRetry(job);
+    const afterToken = lastExecutionOf(job.record, entry);
+    const last = job.events.at(-1);
+    if (last) {
+      const note = { kind, scheduledAt: time, afterToken };
+      const { name: log, type, ...event } = toNoteEvent(last, note, this.history.now);
+      await this.history.append(log, type, event);
+    }
+    // The record lacks the entry if no instance has the job.
+    return this.#change(job, (record, now) => decided(withEntry(record, entry, now), { kind, time, afterToken }, now));
+  }
+
+  async #find(name: string): Promise<ListedJob | undefined> {
+    return (await this.overview.readAll()).find(({ status }) => status.name === name);
+  }
+
+  async #change({ record: { label } }: Pick<ListedJob, 'record'>, transition: Transition): Promise<JobRecord> {
+    const record = this.records.change(label, transition);
+    await this.records.save(label);
+    this.overview.expire();
+    return record;
+  }
+}
+
+function toRefusedRetry({ status, attention }: ListedJob): LockOptionsError {
+  return new LockOptionsError('retry of job', status.name, describeRefusedRetry(attention));
+}
