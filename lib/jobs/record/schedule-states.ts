@@ -89,9 +89,16 @@ export function findOffSchedules(record: JobRecord, own: ScheduleName, now: numb
 /** Two spellings of the same times are one schedule, so an instance uses the one that the record knows. */
 export function withStoredSpelling({ schedules }: JobRecord, own: JobSchedule): JobSchedule {
   const [stored] = schedules
-    .filter((each) => isSameSchedule(each, own) || readSchedule(own, each)?.hasSameTimes)
+    .filter((each) => isSameSchedule(each, own) || isOtherSpelling(own, each))
     .sort((one, other) => (other.lastRun ?? 0) - (one.lastRun ?? 0) || one.since - other.since);
   return stored && !isSameSchedule(stored, own) ? { ...own, text: stored.text, zone: stored.zone! } : own;
+}
+
+/** 0.9.0 has read a zone such as `+0800` as minutes. Its next time shows that, and must not become one of this schedule. */
+function isOtherSpelling(own: JobSchedule, stored: RecordedSchedule): boolean {
+  const { nextAt } = stored;
+  if (!readSchedule(own, stored)?.hasSameTimes) return false;
+  return nextAt === undefined || own.timeAfter!(nextAt - 1) === nextAt;
 }
 
 /** Whether the time is one of this schedule, or of another one that the record has. */

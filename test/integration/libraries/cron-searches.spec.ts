@@ -13,5 +13,7 @@ it.each(Object.keys(versions.dependencies).map((name, seed) => ({ name, seed }))
   async ({ name, seed }) => {
     const load = await installLibraries('cron-versions');
     expect(await call('findDifferences', load.resolve(name), seed, SCHEDULES)).toEqual([]);
+    // Version 2 takes a small offset for hours, and drops the minutes of a large one.
+    expect(await call('findWrongOffsets', load.resolve(name), [0, 8, -10, 330, 480, -210])).toEqual([]);
   },
 );

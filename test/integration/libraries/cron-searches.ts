@@ -29,6 +29,16 @@ export function findDifferences(file: string, seed: number, schedules: number): 
   return Array.from({ length: schedules }).flatMap(() => compareSchedule(Time, random));
 }
 
+/** Returns the offsets for which the next time of a daily job is not the one at which this `cron` starts it. */
+export function findWrongOffsets(file: string, offsets: readonly number[]): number[] {
+  const Time = (createRequire(import.meta.url)(file) as { CronTime: CronTimeClass }).CronTime;
+  return offsets.filter((offset) => {
+    const time = new Time('0 2 * * *', undefined, offset);
+    const startsAt = time.sendAt().toMillis();
+    return enforceSchedule(time).timeAfter!(startsAt - 1) !== startsAt;
+  });
+}
+
 function compareSchedule(Time: CronTimeClass, random: Prng): string[] {
   const expression = random.chance(0.2) ? random.pick(SPECIAL) : randomExpression(random);
   const [zone, ...moments] = random.pick(ZONES);
