@@ -1,6 +1,6 @@
 import { formatTime } from '../common/errors.js';
 import { quote } from '../common/redact.js';
-import { outcomeOf } from '../jobs/record/outcome-facts.js';
+import { hasOnlyUnknownTimes, outcomeOf } from '../jobs/record/outcome-facts.js';
 import { hasNextRun, type WatchedJob } from '../jobs/reporting/job-attention.js';
 import { describeKeyCondition } from '../jobs/reporting/job-messages.js';
 import { isUnattended } from '../jobs/reporting/job-status.js';
@@ -10,6 +10,7 @@ import { resolveCommand } from '../jobs/reporting/stop-messages.js';
 import type { LockManager } from '../manager/lock-manager.js';
 import { toDecision, type Outcome } from './job-action.js';
 import type { CliArguments } from './usage.js';
+import { commandFor } from '../jobs/reporting/advised-commands.js';
 
 export async function retryRun(
   locks: LockManager,
@@ -29,12 +30,25 @@ export async function retryRun(
   return { ok: true, message: ok ? describeRequest(job, at) : describeNeedlessRetry(job, at) };
 }
 
-export async function retryRange(locks: LockManager, job: WatchedJob, at: Date, until: Date): Promise<Outcome> {
-  const isRequested = await locks.retryJob(job.name, { at, until, ifIncomplete: true });
-  const answer = isRequested
-    ? `Requested. ${describeStartOfSeries(job)} They run one after the other, oldest first, until one fails. \`jobs\` lists the runs that are left.`
-    : 'Nothing was requested, because this range has no run that can be retried.';
-  return { ok: true, message: answer + describeOmissions(job.record, { first: Number(at), last: Number(until) }) };
+export async function retryRange(
+  locks: LockManager,
+  job: WatchedJob,
+  at: Date,
+  until: Date,
+  flags: string,
+): Promise<Outcome> {
+  const { name, record } = job;
+  const range = { first: Number(at), last: Number(until) };
+  const omissions = describeOmissions(record, range);
+  if (await locks.retryJob(name, { at, until, ifIncomplete: true })) {
+    const order = 'They run one after the other, oldest first, until one fails. `jobs` lists the runs that are left.';
+    return { ok: true, message: `Requested. ${describeStartOfSeries(job)} ${order}${omissions}` };
+  }
+  const message = `Nothing was requested, because this range has no run that can be retried.${omissions}`;
+  // A script that retries the last days of a healthy job has nothing to do, which is no error.
+  if (!hasOnlyUnknownTimes(record, { ...range, last: Math.min(range.last, Date.now()) })) return { ok: true, message };
+  const advice = `Look at your own data. For each time whose work is not done, run \`${commandFor(name, flags)} --retry --at <time>\`.`;
+  return { ok: false, message: `${message} ${advice}` };
 }
 
 function describeStartOfSeries(job: WatchedJob): string {

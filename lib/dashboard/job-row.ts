@@ -6,7 +6,7 @@ import {
   explainIncomplete,
   explainOverdue,
 } from '../jobs/reporting/job-messages.js';
-import { isRetriedInSeries, isUnknown } from '../jobs/reporting/run-situation.js';
+import { situationOfRun, type RunSituation } from '../jobs/reporting/run-situation.js';
 import { isUnattended } from '../jobs/reporting/job-status.js';
 import { describeRange, type NotDoneRange } from '../jobs/reporting/not-done.js';
 import { MAX_LOG_ENTRIES } from '../stores/support/shared-logs.js';
@@ -90,18 +90,23 @@ function isResolveOnly({ incomplete, record }: ReportedJob): boolean {
   return Boolean(resolveOnly || isCompleted || (range && !range.count));
 }
 
-/** Returns the first command that the report about the job advises. Undefined if waiting or a look at the process helps. */
+/** The first command that the report advises in each situation. In the others, waiting or a look at the data helps. */
+const ADVISED_ACTIONS: Partial<Record<RunSituation, JobRow['advisedAction']>> = {
+  blocked: 'resolve',
+  unattended: 'forget',
+  'failed repetition': 'resolve',
+  'resolve only': 'resolve',
+  range: 'retry',
+  'range of a replaced schedule': 'retry',
+  'single run': 'retry',
+};
+
 function findAdvisedAction(job: ReportedJob): JobRow['advisedAction'] {
-  const { overdue, incomplete, paused, runs, hasJob, isFrequent } = job;
+  const { overdue, incomplete, paused, runs, hasJob } = job;
   // No action on the job ends a run, and a retry would wait for it.
   if (paused || runs[0]?.result === 'running') return undefined;
   if (!incomplete) return overdue && !hasJob ? 'forget' : undefined;
-  if (incomplete.retry === 'delayed' || (incomplete.harmless && !overdue)) return undefined;
-  if (incomplete.blockedBy) return 'resolve';
-  if (isUnattended(job)) return 'forget';
-  if (isRetriedInSeries(job) || isUnknown(job)) return undefined;
-  if (incomplete.retry || (isFrequent && !overdue && !incomplete.requested && !job.givenUp)) return undefined;
+  const action = ADVISED_ACTIONS[situationOfRun(job)];
   // An instance counts the range at its next check, and a retry is possible from then on.
-  if (incomplete.range && !incomplete.range.count && !incomplete.resolveOnly) return undefined;
-  return isResolveOnly(job) || !hasNextRun(job) ? 'resolve' : 'retry';
+  return action === 'retry' && incomplete.range && !incomplete.range.count ? undefined : action;
 }

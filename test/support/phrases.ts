@@ -20,6 +20,8 @@ export const PHRASES = {
   completedLater: 'is now completed',
   earlierRun: 'an earlier run has not ended',
   jobsRecovered: 'jobs can run again',
+  notRecorded: 'jobs are not recorded',
+  recordedAgain: 'jobs are recorded again',
   noInstanceWithJob: 'no instance runs this job',
 
   // Announcements that a run will start
@@ -27,7 +29,6 @@ export const PHRASES = {
   startsWhenFree: 'starts it when its key is free',
   catchUpStarts: 'starts them again',
   catchUpPending: 'has yet to start',
-  restartElsewhere: 'another instance starts it again',
 
   // Locks and stores
   holder: 'is held by',

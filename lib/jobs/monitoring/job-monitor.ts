@@ -126,12 +126,21 @@ export class JobMonitor implements RunObserver {
   #stop(): void {
     const { context, records, ownJobs, overview } = this.jobs;
     this.#timer.cancel();
+    this.#saveAfterPause();
     // After a rollback, no instance knows of a series, so this is its last report.
     for (const { id, record } of records.all) {
       if (!ownJobs.find(id)?.switch?.isOn) continue;
       for (const series of findSeriesUnderWay(record))
         context.log.warn(describeSeriesHandover(overview.nameOf(record), series, context.warnings.commandFlags));
     }
+  }
+
+  /** A restart often follows the repair of the history at once, and would lose the runs that only this instance knows. */
+  #saveAfterPause(): void {
+    const { history, records, ownJobs } = this.jobs;
+    if (!history.failures.isPaused) return;
+    history.failures.endPause();
+    for (const { job } of ownJobs.all) void history.inBackground(() => records.save(job));
   }
 
   #wakeAt(at: number): void {

@@ -4,6 +4,7 @@ import { countTimes } from '../schedule/scheduled-times.js';
 import { readStoredSchedule } from '../schedule/stored-schedule.js';
 import { findTimeWithSeveralKeys } from './changing-keys.js';
 import {
+  currentScheduleOf,
   findCurrentSchedule,
   hasCommonTimes,
   isInPause,
@@ -86,6 +87,28 @@ export function outcomeOf(record: JobRecord, time: number): Outcome {
   // No instance has come to this time yet, as during a downtime or a pause, or its run has not ended.
   const isAhead = time >= nextAt && record.schedules.every(({ lastRun = 0 }) => lastRun < time);
   return isAhead || entries.length > 0 ? 'missed' : 'unknown';
+}
+
+/** Whether the list has times in this span that a run may have completed without a trace. */
+export function hasUnknownTimes(record: JobRecord, span: Span): boolean {
+  return findOutcomes(record).some((each) => each.outcome === 'unknown' && overlaps(each, span));
+}
+
+/** Whether the schedule has times in this span, and none of them has a known result, as before the first deployment. */
+export function hasOnlyUnknownTimes(record: JobRecord, span: Span): boolean {
+  const { text, zone, since, knownSince = since } = currentScheduleOf(record);
+  const outcomes = findOutcomes(record);
+  const known = [
+    ...outcomes.filter(({ outcome }) => outcome !== 'unknown' && outcome !== 'empty'),
+    ...[...record.times, ...(record.requests ?? [])]
+      .map(({ time }) => spanAt(time))
+      .filter((time) => outcomeOf(record, time.first) !== 'unknown'),
+  ];
+  if (known.some((each) => overlaps(each, span))) return false;
+  // Before its first time, the record of a new job knows only that nothing has been due since its deployment.
+  if (outcomes.length === 0 && span.last >= knownSince) return false;
+  const timeAfter = zone === undefined ? undefined : readStoredSchedule(text, zone);
+  return timeAfter ? timeAfter(span.first - 1) <= span.last : span.last < knownSince;
 }
 
 /** Whether the span lies within a range that is not done, but is known to have no scheduled time. */

@@ -50,12 +50,23 @@ export function withTimesBeforeRegistration(
   return withOutcomes(record, counted, now);
 }
 
-/** The store has lost data, so other instances may have completed the times that have passed since the last read. */
-export function withUnknownTimes(record: JobRecord, now: number): JobRecord {
+/**
+ * Other instances may have completed the times that have passed since the last read, and left no trace in the record:
+ * the store has lost data, or it grants locks while its history fails.
+ */
+export function withUnknownTimes(record: JobRecord, now: number, last = now): JobRecord {
   const current = findCurrentSchedule(record);
-  if (current?.nextAt === undefined || current.nextAt > now) return record;
-  const span: OutcomeSpan = { first: current.nextAt, last: now, outcome: 'unknown', schedule: scheduleIdOf(current) };
+  if (current?.nextAt === undefined || current.nextAt > last) return record;
+  const span: OutcomeSpan = { first: current.nextAt, last, outcome: 'unknown', schedule: scheduleIdOf(current) };
   return withOutcomes(record, subtract(span, pausedSpansOf(record)), now);
+}
+
+/** The merge takes the times between two registrations for missed. But the history has failed when the later one began. */
+export function withUnknownGap(record: JobRecord, registeredAt: number, now: number): JobRecord {
+  const gap = findOutcomes(record).findLast(({ outcome, last }) => outcome !== 'empty' && last < registeredAt);
+  return gap?.outcome === 'missed' && !gap.isNamed
+    ? withOutcomes(record, [{ ...gap, outcome: 'unknown' }], now)
+    : record;
 }
 
 /**

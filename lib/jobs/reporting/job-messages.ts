@@ -4,8 +4,9 @@ import { quote } from '../../common/redact.js';
 import { MAX_LOG_ENTRIES } from '../../stores/support/shared-logs.js';
 import { HANGING_ADVICE } from '../hanging-advice.js';
 import { OVERDUE_GRACE_MS } from '../schedule/job-periods.js';
-import { beginsAfterClosedRun, type IncompleteRun } from '../planning/incomplete-run.js';
+import { beginsAfterClosedRun, spanOf, type IncompleteRun } from '../planning/incomplete-run.js';
 import { currentScheduleOf, findTime } from '../record/job-record.js';
+import { hasUnknownTimes } from '../record/outcome-facts.js';
 import { adviseOnEarlierTime, adviseOnRemoval, CLI, commandFor } from './advised-commands.js';
 import type { ReportedJob } from './job-attention.js';
 import type { JobRun, JobStatus } from './job-status.js';
@@ -124,7 +125,7 @@ const MISS_CAUSES = {
 
 function explainCause(job: ReportedJob, incomplete: IncompleteRun): string {
   const { result, attempts, requested, cause } = incomplete;
-  if (incomplete.range) return explainRange(incomplete);
+  if (incomplete.range) return explainRange(job, incomplete);
   if (requested && attempts === 0) return 'an operator has asked for it.';
   if (result === 'missed' && attempts > 0)
     return 'only some of its calls have run. A crash or a shutdown has interrupted the job that calls it, or the log of the instances names skipped keys.';
@@ -152,11 +153,14 @@ const RANGE_RESULTS = {
   skipped: 'They have not started.',
 };
 
-function explainRange(run: IncompleteRun): string {
-  const detail = run.range!.includesCompleted
-    ? 'They are too many to list, and completed runs lie between them. The log of the instances names each one.'
-    : RANGE_RESULTS[run.result];
-  return `\`catchUp\` has given up ${describeRuns(run)}. ${detail}`;
+export const UNKNOWN_RESULTS =
+  'Only your own data shows which of these times are completed, because results may not have been saved.';
+
+function explainRange({ record }: ReportedJob, run: IncompleteRun): string {
+  const subject = `\`catchUp\` has given up ${describeRuns(run)}.`;
+  if (run.range!.includesCompleted)
+    return `${subject} They are too many to list, and completed runs lie between them. The log of the instances names each one.`;
+  return `${subject} ${record && hasUnknownTimes(record, spanOf(run)) ? UNKNOWN_RESULTS : RANGE_RESULTS[run.result]}`;
 }
 
 /** A loop can have problems with several keys, and an operator who knows only one would resolve the others unseen. */

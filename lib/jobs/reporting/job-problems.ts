@@ -1,13 +1,14 @@
 import { findRequestedRun, spanOf, type IncompleteRun } from '../planning/incomplete-run.js';
 import { currentScheduleOf, findCurrentSchedule, findTime, type JobRecord } from '../record/job-record.js';
-import { contains, type Span } from '../record/span.js';
+import { contains, overlaps, subtract, type Span } from '../record/span.js';
 import { outcomeOf } from '../record/outcome-facts.js';
 import type { NotDoneSpan } from '../record/outcomes.js';
 import { findRequest } from '../record/requested-runs.js';
-import { findDelayedSpans } from '../record/retry-series.js';
+import { findDelayedSpans, findSeriesUnderWay, hasRetryableRuns } from '../record/retry-series.js';
 import type { WatchedJob } from './job-attention.js';
 import { isUnattended } from './job-status.js';
 import { findUnnamedSpans, type CheckedJob } from './unnamed-times.js';
+import { countTimes } from '../schedule/scheduled-times.js';
 
 /* What is wrong with a job at one check, whatever has been logged before. */
 
@@ -86,13 +87,23 @@ function findEarlierRuns({ earlier, record }: Finding): EarlierRun[] {
 }
 
 /** The latest time has its own report. */
-function findGivenUpRanges({ job, record, recent }: Finding): GivenUpRange[] {
+function findGivenUpRanges(finding: Finding): GivenUpRange[] {
+  const { job, record, recent } = finding;
   const lastRun = currentScheduleOf(record).lastRun ?? 0;
   return (job.givenUp ?? [])
     .filter(isWithoutRun)
     .map(spanOf)
     .filter(({ last }) => last !== Number(recent?.scheduledAt))
+    .flatMap((span) => withoutRetriedTimes(finding, span))
     .map((span) => ({ kind: 'given-up range', identity: span.first, span, hasEnded: span.last < lastRun }));
+}
+
+/** A second request would add a second retry. Only an instance with the job can find the ends of what is left. */
+function withoutRetriedTimes({ record, checked }: Finding, span: Span): Span[] {
+  const retried = findSeriesUnderWay(record).filter((series) => overlaps(series, span));
+  if (retried.length === 0 || !hasRetryableRuns(record, span)) return [span];
+  const timeAfter = checked?.own.timeAfter;
+  return timeAfter ? subtract(span, retried).flatMap((part) => countTimes(timeAfter, part) ?? []) : [];
 }
 
 function findRecentRun({ job, recent }: Finding): OpenRun[] {

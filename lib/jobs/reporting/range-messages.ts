@@ -1,13 +1,14 @@
 import { formatTime } from '../../common/errors.js';
 import { findWaitingSpans } from '../planning/waiting-runs.js';
 import { currentScheduleOf, isDoneOrResolved, START_GRACE_MS, type JobRecord } from '../record/job-record.js';
+import { hasUnknownTimes } from '../record/outcome-facts.js';
 import { contains, spanAt, type Span } from '../record/span.js';
 import type { NotDoneSpan } from '../record/outcomes.js';
 import { findRequests } from '../record/requested-runs.js';
 import { findSeriesUnderWay, hasRetryableRuns } from '../record/retry-series.js';
 import { isWaiting } from '../record/time-entry.js';
 import type { WatchedJob } from './job-attention.js';
-import { describeEarlierRun, explainEarlierRun } from './job-messages.js';
+import { describeEarlierRun, explainEarlierRun, UNKNOWN_RESULTS } from './job-messages.js';
 import { adviseOnEarlierTime, adviseOnTimes, COMMAND, commandFor } from './advised-commands.js';
 import { describeRange, toNotDoneRange, type NotDoneRange } from './not-done.js';
 
@@ -174,14 +175,14 @@ function adviseOnRanges(job: WatchedJob, ranges: readonly NotDoneRange[], flags:
 
 export function describeGivenUpTimes(job: WatchedJob, span: Span, flags: string): string {
   const { name, canRetry, record } = job;
+  const subject = `\`catchUp\` has given up scheduled times of ${name}`;
+  const report = `\`${commandFor(name, flags)}\` reports them until they are completed or marked as resolved.`;
+  if (hasUnknownTimes(record, span))
+    return `${subject} without a recorded run: ${formatRange(span)}. ${UNKNOWN_RESULTS} ${report}`;
   const advice = hasRetryableRuns(record, span)
     ? adviseOnTimes(name, span, canRetry, flags)
     : `${adviseOnEarlierTime(name, span.first, canRetry, flags)}, and do the same for the other times`;
-  return (
-    `\`catchUp\` has given up scheduled times of ${name} without a run: ${formatRange(span)}. ` +
-    `If their work is needed, ${advice}. ` +
-    `\`${commandFor(name, flags)}\` reports them until they are completed or marked as resolved.`
-  );
+  return `${subject} without a run: ${formatRange(span)}. If their work is needed, ${advice}. ${report}`;
 }
 
 export function describeLeftTimes(job: WatchedJob, span: Span, schedule: string, flags: string): string {

@@ -49,6 +49,10 @@ const ADVICE: Record<RunSituation, (commands: Commands, job: ReportedJob) => str
     CHECK,
     `Then run \`${command} ${retryRange}\` to start them one after the other, or \`${resolve}\` to mark all of them as resolved.`,
   ],
+  'unknown range': ({ command, resolve }) => [
+    `For each time that your data lacks, run \`${command} --retry --at <time>\`.`,
+    `When these runs are completed, use \`${resolve}\` to mark the others as resolved.`,
+  ],
   'range of a replaced schedule': ({ command, retry, resolve }) => [
     CHECK,
     `Then run \`${command} ${retry}\` to start the first of them, or \`${resolve}\` to mark all of them as resolved.`,

@@ -1,5 +1,5 @@
 import { spanOf } from '../planning/incomplete-run.js';
-import { outcomeOf } from '../record/outcome-facts.js';
+import { hasUnknownTimes, outcomeOf } from '../record/outcome-facts.js';
 import { findRemainingSpans, findSeriesUnderWay, hasRetryableRuns } from '../record/retry-series.js';
 import { contains, within } from '../record/span.js';
 import { hasNextRun, type ReportedJob } from './job-attention.js';
@@ -39,7 +39,9 @@ type Choice =
   /** No retry can start it, because of the kind of its job, or because the job is off. */
   | 'resolve only'
   | 'range'
-  /** The retry of a range would leave these runs out. */
+  /** Runs may have completed these times without a trace, so the retry of a range would leave them out. */
+  | 'unknown range'
+  /** The retry of a range would leave these runs out too. */
   | 'range of a replaced schedule'
   /** A run may have completed it without a trace. */
   | 'unknown'
@@ -76,8 +78,9 @@ function choiceOf(job: ReportedJob): Choice {
   const isOff = !hasNextRun(job) && !paused;
   if (run.requested && record && outcomeOf(record, Number(run.scheduledAt)) === 'done') return 'failed repetition';
   if (run.resolveOnly || isOff) return 'resolve only';
-  if (run.range) return record && hasRetryableRuns(record, spanOf(run)) ? 'range' : 'range of a replaced schedule';
-  return isUnknown(job) ? 'unknown' : 'single run';
+  if (!run.range) return isUnknown(job) ? 'unknown' : 'single run';
+  if (record && hasRetryableRuns(record, spanOf(run))) return 'range';
+  return record && hasUnknownTimes(record, spanOf(run)) ? 'unknown range' : 'range of a replaced schedule';
 }
 
 /** Whether the retry of a range is going to start the incomplete run. */

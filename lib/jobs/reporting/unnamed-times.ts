@@ -6,7 +6,7 @@ import { spanAt, subtract, type Span } from '../record/span.js';
 import { findOutcomes } from '../record/outcome-facts.js';
 import { toCountedSpan } from '../record/outcome-transitions.js';
 import { isNotDone, type NotDoneSpan, type OutcomeSpan } from '../record/outcomes.js';
-import { findDelayedSpans } from '../record/retry-series.js';
+import { findDelayedSpans, findSeriesUnderWay } from '../record/retry-series.js';
 
 /* Which of the times that are not done still need a warning. */
 
@@ -85,7 +85,7 @@ function waitsForItsEnd({ isFrequent }: CheckedJob, span: NotDoneSpan, all: read
   return isFrequent && previous?.isNamed === true;
 }
 
-/** Returns the times that can still start, that have a request, or that `catchUp` has given up. */
+/** Returns the times that can still start, that have a request or lie in a retried range, or that `catchUp` has given up. */
 function findTimesWithOwnReport({ record, own, settledBefore, now }: CheckedJob, span: NotDoneSpan): Span[] {
   const underWay = record.times.filter(
     (entry) => entry.time >= settledBefore && (entry.state === 'running' || findRetry(record, entry, now)),
@@ -94,7 +94,10 @@ function findTimesWithOwnReport({ record, own, settledBefore, now }: CheckedJob,
   // Only the warning about a range says that the schedule has changed.
   const givenUp = span.schedule === scheduleIdOf(own) ? (record.ledger?.open ?? []) : [];
   const delayed = span.outcome === 'missed' ? findDelayedSpans(record) : [];
-  return [...[...underWay, ...requested].map(({ time }) => spanAt(time)), ...givenUp, ...delayed];
+  const retried = findSeriesUnderWay(record).filter(
+    ({ schedule }) => schedule === span.schedule && span.outcome !== 'unknown',
+  );
+  return [...[...underWay, ...requested].map(({ time }) => spanAt(time)), ...givenUp, ...delayed, ...retried];
 }
 
 /** Returns the first time of the span that must not be named yet. */

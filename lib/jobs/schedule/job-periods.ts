@@ -19,3 +19,6 @@ export function isFrequent(time: number, nextTime: number): boolean {
 
 /** A problem of a frequent job that keeps coming back is logged only this often. */
 export const QUIET_MS = 3_600_000;
+
+/** The mark of a run lasts for two periods, and at least this long, unless the job has its own `rememberFor`. */
+export const SHORTEST_MARK_MS = 3_600_000;

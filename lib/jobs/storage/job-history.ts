@@ -1,10 +1,11 @@
-import { isPermanent, LockUnavailableError, toNodeFailures } from '../../common/errors.js';
+import { LockUnavailableError, toNodeFailures } from '../../common/errors.js';
 import { pause, waitAtMost } from '../../common/promises.js';
 import type { LogArchive, SharedLogs } from '../../stores/support/shared-logs.js';
 import { OVERDUE_GRACE_MS } from '../schedule/job-periods.js';
 import type { JobContext } from '../job.js';
 import { recordIdOf } from '../record/job-record.js';
 import type { ScheduledJob } from '../record/registration.js';
+import { HistoryFailures } from './history-failures.js';
 import type { Move } from './history-migration.js';
 import { ArchiveCache, archiveLogOf, toArchiveEntry } from './job-archive.js';
 import {
@@ -28,8 +29,6 @@ const DAY_MS = 86_400_000;
 export const KEEP_OVERDUE_MS = 30 * DAY_MS;
 /** A `forgotten` event must outlast each event that it hides. */
 const KEEP_FORGOTTEN_MS = 1000 * DAY_MS;
-/** How long nothing is recorded after an error that somebody has to fix, such as a missing table. */
-const PAUSE_AFTER_ERROR_MS = 3_600_000;
 
 /** Reads and writes the logs that all instances share. */
 export class JobHistory {
@@ -40,17 +39,18 @@ export class JobHistory {
   /** Whether this instance has such a job. A loop needs this, because it has no events of its own before its first call. */
   isBesideEarlierRelease = false;
   readonly archived = new ArchiveCache((queries) => this.#archive!.read(queries).catch(throwHistoryError));
+  readonly failures: HistoryFailures;
   /** The copies of events that each shared log had when it was last read or written. */
   readonly #copies = new Map<string, readonly string[]>();
-  #pausedUntil = Number.NEGATIVE_INFINITY;
-  #hasWarned = false;
   /** These requests have had no answer within `ANSWER_PATIENCE_MS`. Until one has, they must not hold up each run for so long. */
   readonly #unanswered = new Set<'read' | 'write'>();
 
-  constructor(private readonly context: JobContext) {}
+  constructor(private readonly context: JobContext) {
+    this.failures = new HistoryFailures(context);
+  }
 
   get isPaused(): boolean {
-    return !this.context.capabilities.find('logs') || this.context.runtime.clock.monotonic() < this.#pausedUntil;
+    return !this.context.capabilities.find('logs') || this.failures.isPaused;
   }
 
   get hasArchive(): boolean {
@@ -77,7 +77,7 @@ export class JobHistory {
     if (this.isPaused) return Promise.resolve();
     const written = write().then(
       () => undefined,
-      (error: unknown) => this.#pauseIfPermanent(error),
+      (error: unknown) => this.failures.pauseIfPermanent(error),
     );
     this.context.shutdown.waitFor(written);
     return written;
@@ -94,7 +94,7 @@ export class JobHistory {
           isRead = true;
           return;
         } catch (error) {
-          this.#pauseIfPermanent(error);
+          this.failures.pauseIfPermanent(error);
           if (this.isPaused || shutdown.hasStarted) return;
         }
         await pause(runtime, READ_AGAIN_MS);
@@ -117,21 +117,8 @@ export class JobHistory {
   }
 
   /** @throws LockUnavailableError, as do the other methods that wait for the store */
-  async append(job: string, type: JobEventType, event: JobEvent): Promise<void> {
-    const { id, variant } = event;
-    const archive = this.#archive;
-    const keepForMs = lifetimeOf(type, event);
-    const log = `${id && this.sharedNames.has(job) ? `${job} #${recordIdOf({ id, variant })}` : job} ${type}`;
-    const shortened = shorten(event);
-    if (!archive || !id) return this.write(log, [], [JSON.stringify(shortened)], keepForMs);
-    const recordId = recordIdOf({ id, variant });
-    const entry = toArchiveEntry({ ...shortened, name: job, type });
-    const needsCopy = this.isBesideEarlierRelease || this.namesOfEarlierReleases.has(job);
-    await Promise.all([
-      archive.add(archiveLogOf(recordId, type), [entry], keepForMs).catch(throwHistoryError),
-      needsCopy && this.#writeCopy(log, toCopy(JSON.stringify(shortened)), keepForMs),
-    ]);
-    this.archived.written(recordId, type);
+  append(job: string, type: JobEventType, event: JobEvent): Promise<void> {
+    return this.failures.watch('events', this.#append(job, type, event));
   }
 
   /** Appends entries to a shared log. Only a store with an archive can remove the `superseded` ones. */
@@ -159,7 +146,9 @@ export class JobHistory {
 
   /** Without `names`, returns all shared logs. A store can also do that with them. */
   async readLogs(names?: readonly string[]): Promise<SharedLogs> {
-    return this.context.capabilities.require('logs').readLogs(names).catch(throwHistoryError);
+    const logs = await this.context.capabilities.require('logs').readLogs(names).catch(throwHistoryError);
+    this.failures.storeResponded();
+    return logs;
   }
 
   /** Returns the logs without the copies of events, and remembers those, so that the next copy replaces them. */
@@ -197,22 +186,27 @@ export class JobHistory {
     if (!isAnswered) this.#unanswered.add(kind);
   }
 
+  async #append(job: string, type: JobEventType, event: JobEvent): Promise<void> {
+    const { id, variant } = event;
+    const archive = this.#archive;
+    const keepForMs = lifetimeOf(type, event);
+    const log = `${id && this.sharedNames.has(job) ? `${job} #${recordIdOf({ id, variant })}` : job} ${type}`;
+    const shortened = shorten(event);
+    if (!archive || !id) return this.write(log, [], [JSON.stringify(shortened)], keepForMs);
+    const recordId = recordIdOf({ id, variant });
+    const entry = toArchiveEntry({ ...shortened, name: job, type });
+    const needsCopy = this.isBesideEarlierRelease || this.namesOfEarlierReleases.has(job);
+    await Promise.all([
+      archive.add(archiveLogOf(recordId, type), [entry], keepForMs).catch(throwHistoryError),
+      needsCopy && this.#writeCopy(log, toCopy(JSON.stringify(shortened)), keepForMs),
+    ]);
+    this.archived.written(recordId, type);
+  }
+
   #writeCopy(log: string, copy: string, keepForMs: number): Promise<void> {
     const earlier = this.#copies.get(log) ?? [];
     this.#copies.set(log, [copy]);
     return this.write(log, earlier, [copy], keepForMs);
-  }
-
-  #pauseIfPermanent(error: unknown): void {
-    if (!(error instanceof LockUnavailableError) || !isPermanent(error)) return;
-    this.#pausedUntil = this.context.runtime.clock.monotonic() + PAUSE_AFTER_ERROR_MS;
-    if (!this.#hasWarned) {
-      this.context.log.warn(
-        `The runs of scheduled jobs are not recorded. ${error.message} Jobs still run, but missed runs are neither reported nor caught up. ` +
-          'Fix that cause, and then restart the application, or wait for an hour.',
-      );
-    }
-    this.#hasWarned = true;
   }
 }
 

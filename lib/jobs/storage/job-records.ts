@@ -3,7 +3,7 @@ import type { SharedLogs } from '../../stores/support/shared-logs.js';
 import type { JobLabel } from '../job-identity.js';
 import { emptyRecord, findCurrentSchedule, isPaused, recordIdOf, type JobRecord } from '../record/job-record.js';
 import { emptied, type Transition } from '../record/job-transitions.js';
-import { withUnknownTimes, withUnseenRuns } from '../record/outcome-transitions.js';
+import { withUnknownGap, withUnknownTimes, withUnseenRuns } from '../record/outcome-transitions.js';
 import { isNotDone } from '../record/outcomes.js';
 import { merge } from '../record/record-merge.js';
 import { isOpenRequest } from '../record/requested-runs.js';
@@ -62,6 +62,8 @@ interface CachedJob {
   /** Saves decoding a record again, which rarely changes between two reads. */
   lastRead?: { readonly text: string; readonly record: JobRecord | undefined };
   lastEnd?: StoredEvent | undefined;
+  /** The time of a run that has registered the job anew, because no read had succeeded. The next read clears it. */
+  unreadBefore?: number | undefined;
 }
 
 interface ReadRecord {
@@ -115,6 +117,16 @@ export class JobRecords {
       this.change(label, transition);
     }
     await this.save(label);
+  }
+
+  /**
+   * Must be called if the run for this time goes on although its record could not be read. Locks then work while the
+   * history does not, so other instances can have had unrecorded runs for the times before it.
+   */
+  noteUnread(label: JobLabel, time: number): void {
+    const cached = this.#cachedOf(label);
+    if (cached.record.schedules.length === 0) cached.unreadBefore ??= time;
+    cached.record = withUnknownTimes(cached.record, this.history.now, time - 1);
   }
 
   /** Keeps the end of a run, so that the history shows it again if the store loses its data. */
@@ -187,7 +199,6 @@ export class JobRecords {
 
   #write(cached: CachedJob, isNeeded: () => boolean): Promise<void> {
     const write = async (): Promise<void> => {
-      if (!isNeeded()) return;
       const [superseded, entries] = [cached.merged, encodeRecord(cached.record)];
       const { at } = cached.record.label;
       // The ledger comes first, because the record may have dropped the entries of its times.
@@ -204,7 +215,10 @@ export class JobRecords {
       cached.storedAt = at;
       cached.writes++;
     };
-    return (cached.saving = cached.saving.then(write, write));
+    const writeIfNeeded = async (): Promise<void> => {
+      if (isNeeded()) await this.history.failures.watch(`record ${cached.id}`, write());
+    };
+    return (cached.saving = cached.saving.then(writeIfNeeded, writeIfNeeded));
   }
 
   /** Only a change writes the ledger again, so it must not expire while a run is open. */
@@ -331,6 +345,9 @@ export class JobRecords {
     if (isLost || hasGoneBack) cached.record = withUnknownTimes(cached.record, this.history.now);
     const known = isLost ? emptied(cached.record) : cached.record;
     cached.record = withUnseenRuns(known, merge(known, record ? [record] : [], this.history.now), this.history.now);
+    if (cached.unreadBefore !== undefined)
+      cached.record = withUnknownGap(cached.record, cached.unreadBefore, this.history.now);
+    cached.unreadBefore = undefined;
     const toMerged = (log: string, known: readonly string[]): readonly string[] => {
       const entries = (stored && logs.get(log)) ?? [];
       return isCurrent ? entries : [...new Set([...known, ...entries])];

@@ -398,3 +398,80 @@ describe('The retry of a range', () => {
     await expect(world.operator.retryJob(NAME, options)).rejects.toThrow(LockOptionsError);
   });
 });
+
+describe('An instance that starts during the retry of a range', () => {
+  const ALL = { options: { catchUp: { within: '1h', times: 'all' } } } as const;
+  const advisedRanges = () => world.lines.join().match(/--retry --at \S+/g);
+
+  it.each([
+    { last: 7, advice: null },
+    { last: 4, advice: [`--retry --at ${range(5, 7)}`] },
+  ])('advises only the runs that are given up after $last', async ({ last, advice }) => {
+    const first = await returnAt(8.5, ALL);
+    await first.stop();
+    await retry(1, last);
+    world.lines.length = 0;
+    durationMs = 5000;
+    await deploy(ALL);
+    await pass(120_000);
+    expect([started, advisedRanges()]).toEqual([[8, ...hours(1, last)], advice]);
+  });
+
+  it('does not advise the missed runs that were requested during the downtime', async () => {
+    await stayDownUntil(4.5);
+    await retry(1, 4);
+    await deploy();
+    await pass(120_000);
+    expect([started, advisedRanges()]).toEqual([hours(1, 4), null]);
+  });
+});
+
+describe('The retry of a range that requests nothing', () => {
+  async function exitCodeOf(first: number, last: number) {
+    const words = ['jobs', NAME, '--retry', '--at', range(first, last), '--if-incomplete'];
+    return jobs(world.operator, parseArguments(words)!, () => undefined);
+  }
+
+  it('fails before the first deployment, with advice that runs such a time', async () => {
+    await deploy();
+    await pass(20_000);
+    expect([await exitCodeOf(-30, -1), await retry(-30, -1)]).toEqual([
+      1,
+      expect.stringContaining('--retry --at <time>`'),
+    ]);
+    await command('--retry', '--at', at(-30).toISOString());
+    await pass(70_000);
+    expect(started).toEqual([0, -30]);
+  });
+
+  it('succeeds if it reaches a completed run, or has no scheduled time', async () => {
+    await deploy();
+    await pass(HOUR_MS / 2);
+    expect([await exitCodeOf(-30, 0.4), await exitCodeOf(0.1, 0.4), await exitCodeOf(0.1, 5)]).toEqual([0, 0, 0]);
+  });
+
+  it('succeeds for a new job whose first time is still to come', async () => {
+    await deploy({ schedule: '30 * * * *' });
+    await pass(60_000);
+    expect([await exitCodeOf(-30, 0.01), await exitCodeOf(-30, -1)]).toEqual([0, 1]);
+  });
+});
+
+describe('A job whose key was renamed', () => {
+  it.each([[['--retry']], [['--forget']], [['--retry', '--json']]])(
+    'names both of its entries for %j',
+    async (words) => {
+      const first = await deploy();
+      await pass(20_000);
+      await first.stop();
+      const idle = () => undefined;
+      await world.start([
+        jobClass(NAME, [Cron('0 * * * *', UTC), WithLock('invoices')], idle),
+        jobClass('Billing.billAgain', [Cron('0 * * * *', UTC), WithLock('other')], idle),
+      ]);
+      await pass(5000);
+      const names = (await command(...words)).match(/Billing\.bill( \(\w+\)|Again)/g);
+      expect(new Set(names)).toEqual(new Set([`${NAME} (billing)`, `${NAME} (invoices)`]));
+    },
+  );
+});

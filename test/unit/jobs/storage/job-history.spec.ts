@@ -263,7 +263,7 @@ describe('The history of scheduled jobs', () => {
     }
   });
 
-  it('pauses for an hour after an error that somebody has to fix, and says so once', async () => {
+  it('pauses for a minute after an error that somebody has to fix, and says so once', async () => {
     const causes = [{ node: 'postgres', reason: 'no table', permanent: true as const }];
     const appendToLog = () => Promise.reject(new LockUnavailableError('', causes));
     const { runtime, locks, store, warnings } = setUp((memory) => withMethods(memory, { appendToLog }));
@@ -272,14 +272,14 @@ describe('The history of scheduled jobs', () => {
     const run = () =>
       Promise.all([
         locks.scheduledJobs.run(job, tick, ['key'], locks.context.defaults, async () => {}),
-        runtime.advance(100_000),
+        runtime.advance(14_000),
       ]);
     await run();
     const { appendToLog: writes, readLogs: reads } = store.calls;
     for (let count = 0; count < 3; count++) await run();
     await locks.health();
     expect([store.calls.appendToLog, store.calls.readLogs]).toEqual([writes, reads]);
-    await runtime.advance(HOUR_MS);
+    await runtime.advance(4000);
     await run();
     expect(store.calls.appendToLog).toBeGreaterThan(writes);
     expect(warnings).toEqual([

@@ -92,25 +92,21 @@ export function configuration(): void {
       expect(work.done).toEqual(['0', '1', '2']);
     });
 
-    it.each(['a restart', 'an hour'])('repairing a store that records no runs, and %s', async (remedy) => {
+    it('repairing a store that records no runs, and keeping the instance running', async () => {
       let isBroken = true;
       const error = new LockUnavailableError('', [{ node: 'postgres', reason: 'no table', permanent: true }]);
       const store: LockStore = withMethods(world.memory, {
         appendToLog: (...args) => (isBroken ? Promise.reject(error) : world.memory.appendToLog(...args)),
       });
-      const create = () => cronJob('*/10 * * * *');
-      let instance = await start(create(), { store });
+      const instance = await start(cronJob('*/10 * * * *'), { store });
       await passUntil(5000);
-      expect(readLog('are not recorded')).toMatch(/no table.*restart the application, or wait for an hour/);
+      expect(readLog('are not recorded')).toMatch(/no table.*keep this instance running/);
       isBroken = false;
-      if (remedy === 'a restart') {
-        await stopAll(instance);
-        instance = await start(create(), { store });
-      }
-      const lastMinute = remedy === 'a restart' ? 10 : 70;
-      await passUntil(lastMinute * 60_000);
+      await pass(120_000);
+      readLog('are recorded again');
+      await passUntil(600_000);
       await expectEnd(instance);
-      expect(work.done).toHaveLength(lastMinute / 10 + 1);
+      expect(work.done).toHaveLength(2);
       expect((await world.operator.jobs())[0]!.runs[0]).toMatchObject({ result: 'done' });
     });
   });
