@@ -16,7 +16,7 @@
  * - At most one process resumes a ticket, and none after the key was granted to another attempt.
  * - Each scheduled time, and each tenant of a loop, is completed or reported. A run that is marked as done does not start
  *   again, `catchUp` keeps to its attempts, and each start that a warning promises comes or is withdrawn.
- *   `stories/rules.ts` has the rules for deployments and operators.
+ *   `stories/rules.ts` has all rules for jobs.
  * - Every call ends within its limit. Pauses of the process don't count.
  * - No timer, no listener, and no key beyond its ttl is left. Nothing renews a lock after its release.
  *
@@ -30,9 +30,6 @@ import './stories/global-clock.js';
 import type { Simulate } from './campaign.js';
 import * as failover from './failover/scenarios.js';
 import { simulate as simulateFailover } from './failover/simulation.js';
-import { simulate as simulateOpenRuns } from './jobs/open-runs.js';
-import * as jobs from './jobs/scenarios.js';
-import { simulate as simulateJobs } from './jobs/simulation.js';
 import * as manager from './manager/scenarios.js';
 import { simulate as simulateManager } from './manager/simulation.js';
 import * as stories from './stories/scenarios.js';
@@ -68,7 +65,5 @@ export const ENTRIES: readonly Entry[] = [
   ...entries('tokens', simulateTokens, tokens),
   ...entries('manager', simulateManager, manager),
   ...entries('failover', simulateFailover, failover),
-  ...entries('jobs', simulateJobs, jobs),
-  ...entries('jobs', simulateOpenRuns, { SCENARIOS: jobs.OPEN_RUN_SCENARIOS, MUTATIONS: jobs.OPEN_RUN_MUTATIONS }),
   ...entries('stories', simulateStory, stories),
 ];

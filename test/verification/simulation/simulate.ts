@@ -1,7 +1,7 @@
 /**
  * `npm run simulate -- --runs 20000 --seed 1` runs each scenario with that many seeds. The exit code is 1 if a run violates an invariant, or if no run of a mutation does that the tests detect.
  * `--scenario <part of its name>` selects scenarios, and `--without-mutations` only the correct ones. `--trace` prints everything that happens in the run with the seed.
- * `--seeds 200` gives each scenario exactly that many seeds. With `--runs`, those of jobs get a thousandth, and stories a tenth.
+ * `--seeds 200` gives each scenario exactly that many seeds. With `--runs`, stories get a tenth.
  * `--mutations` prints a table with the number of seeds until each mutation is detected. `--runs` is then the highest number of seeds.
  * `--write` updates the table of the campaigns in docs/reports/simulation.md. Mutations are not counted there.
  * `--compare <version or commit>` plays stories on that build and on the working tree, or on `--commit <version or commit>`.
@@ -20,7 +20,7 @@ import { judgeBuild } from './stories/builds/judge-build.js';
 Error.stackTraceLimit = 0;
 
 /** One run of these campaigns takes as long as so many other runs. */
-const COSTS: Partial<Record<string, number>> = { jobs: 1000, stories: 10 };
+const COSTS: Partial<Record<string, number>> = { stories: 10 };
 
 const { values } = parseArgs({
   options: {

@@ -1,13 +1,15 @@
 import type { LockStore } from '../../../../lib/index.js';
+import type { Build } from './build.js';
 import type { Faults } from './faults.js';
 import type { GlobalClock, TimerOwner } from './global-clock.js';
-import type { Life, Observations } from './observations.js';
+import type { Life, Observations, Run } from './observations.js';
 
 type Method = (...args: unknown[]) => Promise<unknown>;
 
 const WRITES = ['acquire', 'release', 'raiseFence', 'markDone', 'appendToLog', 'replace', 'add'];
 
 export interface Network {
+  readonly build: Build;
   readonly clock: GlobalClock;
   readonly faults: Faults;
   readonly seen: Observations;
@@ -39,11 +41,11 @@ export class Connection {
   }
 
   async #send(name: string, method: Method, args: unknown[]): Promise<unknown> {
-    const { clock, faults, latencyMs, seen } = this.network;
+    const { build, clock, faults, latencyMs, seen } = this.network;
     if (WRITES.includes(name)) seen.costs.writes++;
     const isWrite = name === 'replace' || name === 'appendToLog';
     const call = isWrite && String(args[0]).endsWith(' record') ? 'write record' : name;
-    const apply = this.#noteEffects(call, () => method(...args));
+    const apply = this.#noteEffects(call, args, () => method(...args));
     const failure = faults.failureOf(this.life, call);
     if (!failure) {
       if (latencyMs > 0) await clock.sleep(clock.random(call) * latencyMs);
@@ -52,6 +54,8 @@ export class Connection {
       return result;
     }
     const { fate, afterFault } = failure;
+    if (fate === 'denied')
+      throw new build.LockUnavailableError('', [{ node: 'store', reason: 'NOPERM', permanent: true }]);
     if (fate === 'applied') await apply();
     if (fate === 'applied later') afterFault(apply);
     if (fate !== 'refused') await faults.timeOut();
@@ -62,10 +66,13 @@ export class Connection {
   }
 
   /** A request can store only the runs that had ended when it was sent. */
-  #noteEffects(call: string, apply: () => Promise<unknown>): () => Promise<unknown> {
+  #noteEffects(call: string, [key, , mark]: unknown[], apply: () => Promise<unknown>): () => Promise<unknown> {
     if (call !== 'write record' && call !== 'markDone') return apply;
     const { clock, seen } = this.network;
-    const completed = seen.runs.filter(({ life, result }) => life === this.life && result === 'done');
+    // Only its own mark stores the end of a call of a loop.
+    const isStoredBy = (run: Run): boolean =>
+      !run.call || (key === `tenant:${run.call.tenant}` && /^\S+ at \S+Z$/.test(String(mark)));
+    const completed = seen.runs.filter((run) => run.life === this.life && run.result === 'done' && isStoredBy(run));
     return async () => {
       const result = await apply();
       if (call === 'write record') {

@@ -111,6 +111,8 @@ export class Facts {
   /** If the last instances before a downtime had different schedules, only their common times are certain. */
   #isOwed(time: number): boolean {
     if (this.deployedAt(time).length === 0) return false;
+    // The package knows a loop from its first call on.
+    if (this.seen.isLoop && !this.seen.runs.some((run) => run.time <= time)) return false;
     // One disabled instance turns the job off for all.
     if (this.deployedAt(time).some(({ isDisabled }) => isDisabled)) return false;
     const isDue = this.deployedAt(time)

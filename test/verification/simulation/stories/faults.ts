@@ -2,8 +2,8 @@ import type { GlobalClock } from './global-clock.js';
 import { isDuring, type Life, type Observations, type Outage } from './observations.js';
 import type { Fault, Trigger } from './story.js';
 
-/** What happens to a request that gets no answer. Only a refused one fails at once. */
-type Fate = 'refused' | 'dropped' | 'applied' | 'applied later';
+/** What happens to a request that gets no answer. Only the first two fail at once. */
+type Fate = 'refused' | 'denied' | 'dropped' | 'applied' | 'applied later';
 type Action = () => Promise<unknown>;
 
 export interface Failure {
@@ -12,6 +12,8 @@ export interface Failure {
   readonly afterFault: (action: Action) => void;
 }
 
+const HISTORY_WRITES = ['write record', 'replace', 'add', 'appendToLog'];
+const HISTORY_CALLS = [...HISTORY_WRITES, 'readLogs', 'read'];
 const TIMEOUT_MS = 1000;
 /** After so much time, an outage only repeats itself, and the clock may jump over its timeouts. */
 const EXACT_TIMEOUTS_MS = 60_000;
@@ -105,6 +107,16 @@ export class Faults {
         return isFirstCall ? 'applied' : 'refused';
       case 'frozen':
         return now < from + TIMEOUT_MS ? 'applied later' : 'dropped';
+      case 'full history':
+        return HISTORY_WRITES.includes(call) ? 'refused' : undefined;
+      case 'denied history':
+        return HISTORY_WRITES.includes(call) ? 'denied' : undefined;
+      case 'no history':
+        return HISTORY_CALLS.includes(call) ? 'refused' : undefined;
+      case 'partial':
+        return undefined;
+      case 'partial without locks':
+        return HISTORY_CALLS.includes(call) ? undefined : 'refused';
       case 'flaky':
         return (['applied', 'dropped'] as const)[
           Math.floor(6 * this.clock.random(`${call} ${Math.floor(now / 1000)}`))

@@ -1,6 +1,6 @@
 import { Facts, PATIENCE_MS } from './facts.js';
-import { includesTime, isDuring, type Observations } from './observations.js';
-import { hasTime, MINUTE } from './story.js';
+import { includesTime, isDuring, type Observations, type Outage } from './observations.js';
+import { DAY, hasTime, HOUR, MINUTE } from './story.js';
 
 /** A situation in which the package breaks some rules of the stories. The same rules still count in any other. */
 export interface KnownLimit {
@@ -21,6 +21,7 @@ const REPORTS_OF_A_DISABLED_JOB = [
   'the check names a time of a disabled job',
   'a job without a problem is overdue',
 ];
+const REPORTS_OF_A_COMPLETED_RUN = ['advice repeats a completed time', 'the list has a completed time'];
 
 export const KNOWN_LIMITS: readonly KnownLimit[] = [
   {
@@ -112,7 +113,51 @@ export const KNOWN_LIMITS: readonly KnownLimit[] = [
       return running?.life.mode === 'none' && staysListed;
     },
   },
+  {
+    name: 'a completed run whose end was not recorded looks interrupted once its mark has expired',
+    reason: 'Only its start is stored, and its instance has stopped. The advice asks to check what the run has done.',
+    rules: REPORTS_OF_A_COMPLETED_RUN,
+    example: { scenario: 'history fails', seed: 35 },
+    applies: (time, seen, facts) =>
+      facts.runsFor(time).some((run) => (findHistoryFailure(seen, run.until, run.life.until)?.from ?? 0) >= run.from),
+  },
+  {
+    name: 'unrecorded runs look missed if no instance looks before the last of their marks has expired',
+    reason: 'The store then has no trace of them. `job-rules.md` says so.',
+    rules: REPORTS_OF_A_COMPLETED_RUN,
+    example: { scenario: 'history fails', seed: 1281 },
+    applies: (time, seen, facts) =>
+      facts.runsFor(time).some(({ until, life }) => {
+        const failure = findHistoryFailure(seen, until, life.until);
+        const lastRun = seen.runs.findLast((run) => failure && isDuring(failure, run.until) && run.result === 'done');
+        if (!failure || !lastRun) return false;
+        const expiresAt = lastRun.until + Math.min(Math.max(2 * life.schedule.everyMs, HOUR), DAY);
+        // An instance that can't read the history asks for no marks.
+        const from = Math.max(lastRun.life.until, failure.style === 'no history' ? failure.until : 0);
+        const lookAt = Math.min(
+          ...seen.lives.filter((each) => each.until > from).map((each) => Math.max(each.from, from)),
+        );
+        return expiresAt < lookAt + PATIENCE_MS;
+      }),
+  },
+  {
+    name: 'the check and the log are behind while runs are not recorded',
+    reason: 'They ask for a look at the data, or a mark corrects them. A mark does not say when its run has succeeded.',
+    rules: ['the log names a completed time', 'the check names a completed time', 'a job without a problem is overdue'],
+    example: { scenario: 'history fails', seed: 25 },
+    applies: (time, seen, facts) => {
+      const [lastRun] = [...facts.runsFor(time), ...seen.runs.filter(({ until }) => until < time).slice(-1)];
+      return lastRun !== undefined && findHistoryFailure(seen, lastRun.until, lastRun.until) !== undefined;
+    },
+  },
 ];
+
+/** Returns the failure of only the history that lasts from the end of a run until about the given moment. */
+function findHistoryFailure({ outages }: Observations, endedAt: number, until: number): Outage | undefined {
+  return outages.find(
+    (outage) => outage.style.endsWith(' history') && isDuring(outage, endedAt) && until < outage.until + PATIENCE_MS,
+  );
+}
 
 /** @param finding a broken rule, followed by its time */
 export function findKnownLimit(finding: string, seen: Observations): KnownLimit | undefined {

@@ -17,11 +17,21 @@ export interface Times {
 /** An instance of the application, until its shutdown begins or it crashes. */
 export interface Life extends Version, Period {
   readonly id: number;
+  /** When its startup ends. */
+  readonly readyAt: number;
   /** When it has first written the record of the job. Before that, no other process can know of it. */
   registeredAt?: number;
 }
 
+export interface Call {
+  readonly tenant: string;
+  /** When this execution of the loop has begun. */
+  readonly loopFrom: number;
+}
+
+/** A run of a method, or one call of a loop. */
 export interface Run extends Period {
+  readonly call?: Call | undefined;
   /** Its scheduled time. */
   readonly time: number;
   readonly life: Life;
@@ -39,6 +49,8 @@ export interface Outage extends Period, Pick<Fault, 'reach' | 'style'> {
 export interface List {
   readonly at: number;
   readonly ranges: readonly (Times & { readonly result: string })[];
+  /** Its `missed`, which comes from the history. */
+  readonly missed: readonly Times[];
 }
 
 /** An accepted `--retry --at <first>/<last> --if-incomplete`. */
@@ -97,6 +109,7 @@ export class Observations {
   readonly lists: List[] = [];
   readonly costs: Costs = { writes: 0, searches: 0, calculations: 0 };
   end = Infinity;
+  isLoop = false;
 }
 
 export function includesTime({ first, last }: Times, time: number): boolean {

@@ -90,7 +90,11 @@ export class Operator {
     const [job] = await this.#connect().jobs();
     if (!job) return [];
     const ranges = toRanges(job);
-    this.seen.lists.push({ at: this.clock.now, ranges });
+    const missed = job.missed.map(({ scheduledAt, until = Infinity }) => ({
+      first: Number(scheduledAt),
+      last: Number(until) - 1,
+    }));
+    this.seen.lists.push({ at: this.clock.now, ranges, missed });
     const open = [job.incomplete ?? [], job.givenUp ?? []].flat().filter(({ retry, harmless }) => !retry && !harmless);
     const known = [...open.map(toTimes), ...ranges.filter(({ result }) => result !== 'unknown')];
     const current = known.filter((range) => this.#isOfLastDeployment(range));

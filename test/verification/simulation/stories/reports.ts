@@ -8,6 +8,8 @@ export interface Report extends Times {
   readonly source: 'log' | 'range' | 'overlap' | 'check' | 'check without instances';
   /** It says that a run is still to come. */
   readonly isPromised: boolean;
+  /** It says that these times may be completed. */
+  readonly isUnknown?: boolean;
 }
 
 const TIME = String.raw`(\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d)(?: UTC|(?:\.\d+)?Z)`;
@@ -18,7 +20,7 @@ const BEFORE_NAMED_TIMES = [
   String.raw`^The retry of \S+ for`,
   String.raw`interrupted the run of \S+ for`,
   String.raw`\.run \(`,
-  'without a run:',
+  'without a (?:recorded )?run:',
   'scheduled time from',
   String.raw`\) from`,
 ];
@@ -35,6 +37,7 @@ export function readWarning({ at, text, life }: Warning): Report[] {
     last: untilChange ? life.from : Date.parse(`${last}Z`) - (words.includes('and before') ? 1 : 0),
     source: text.startsWith('The retry of the range') && first !== last ? 'range' : 'log',
     isPromised: PROMISE.test(text),
+    isUnknown: /only your own data shows/i.test(text),
   }));
 }
 

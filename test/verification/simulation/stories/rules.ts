@@ -1,4 +1,6 @@
 import { formatTime } from '../../../../lib/common/errors.js';
+import { MAX_LOG_ENTRIES } from '../../../../lib/stores/support/shared-logs.js';
+import { TENANTS } from './application.js';
 import { Facts, namesTime, PATIENCE_MS } from './facts.js';
 import { includesTime, isDuring, type Check, type List, type Observations, type Run } from './observations.js';
 import { readCheck, readWarning, type Report } from './reports.js';
@@ -22,13 +24,40 @@ const FREQUENT_MS = 15 * MINUTE;
 /** An instance can start a run on the strength of an answer that is this old. */
 const IN_FLIGHT_MS = 1500;
 
+/** The default of `catchUp`. */
+const ATTEMPTS = 3;
+
 export function judge(seen: Observations): Verdict {
+  return seen.isLoop ? judgeLoop(seen) : judgeMethod(seen);
+}
+
+/**
+ * The calls for each tenant follow the rules for the runs of a method. But a report is about all tenants, so it can be
+ * true although one of them is completed.
+ */
+function judgeLoop(seen: Observations): Verdict {
+  const verdicts = TENANTS.map((tenant) =>
+    judgeMethod({ ...seen, runs: seen.runs.filter((run) => run.call!.tenant === tenant) }),
+  );
+  const inAny = (group: keyof Verdict): string[] => [...new Set(verdicts.flatMap((verdict) => verdict[group]))];
+  return {
+    repeats: inAny('repeats'),
+    losses: inAny('losses'),
+    wrongStarts: inAny('wrongStarts'),
+    wrongReports: inAny('wrongReports').filter((each) =>
+      verdicts.every(({ wrongReports }) => wrongReports.includes(each)),
+    ),
+  };
+}
+
+function judgeMethod(seen: Observations): Verdict {
   const facts = new Facts(seen);
   const reports = [...seen.warnings.flatMap(readWarning), ...seen.checks.flatMap(readCheck)];
   const wrongReports = [
     ...seen.checks.flatMap((check) => judgeCheck(check, seen, facts)),
     ...reports.flatMap((report) => judgeReport(report, seen, facts)),
     ...seen.lists.flatMap((list) => judgeList(list, seen, facts)),
+    ...seen.lists.flatMap((list) => judgeMissedTimes(list, seen, facts)),
   ];
   return {
     repeats: seen.runs
@@ -72,11 +101,13 @@ function mayBeOfRange({ time, from: at }: Run, { requests }: Observations, facts
 function judgeStart(run: Run, seen: Observations, facts: Facts): string[] {
   const { runs } = seen;
   const { time, from: at, life } = run;
+  // A loop that has begun goes on, also in a pause.
+  const begunAt = run.call?.loopFrom ?? at;
   const previousAttempt = facts.runsFor(time).findLast(({ from }) => from < at);
   const isRequested = facts.lastRequest(time, at) > (previousAttempt?.from ?? 0);
   const isAutomatic = !isRequested && !mayBeOfRange(run, seen, facts);
   const isDelayed = life.from < time && facts.hasFault(time, time + 1000, life);
-  const isCaughtUp = isAutomatic && !previousAttempt && at > time + MINUTE && !isDelayed;
+  const isCaughtUp = isAutomatic && !previousAttempt && begunAt > time + MINUTE && !isDelayed;
   // `catchUp` and a request may repeat a run whose end could not be stored.
   const isKnownDone = facts.hasFault(time, at) ? facts.isStored(time, at - IN_FLIGHT_MS) : facts.isDone(time, at);
   const periodStart = timesOf(life.schedule, START - 2 * DAY, time - 1).at(-1)!;
@@ -87,11 +118,16 @@ function judgeStart(run: Run, seen: Observations, facts: Facts): string[] {
     !facts.lastRequest(other.time, at) &&
     !facts.lastRange(other.time, at);
   const hasWarnedOfPause = seen.warnings.some((each) => each.at === at && each.text.includes('missed a recent pause'));
+  // An attempt that a shutdown interrupts does not count.
+  const usedAttempts = facts.runsFor(time).filter((each) => each.from < at && each.until <= each.life.until);
+  const hasOnlyCatchUp = !facts.lastRequest(time, at) && !facts.lastRange(time, at) && !facts.hasFault(time, at);
   return listBroken(time, {
+    '`catchUp` exceeds its attempts': hasOnlyCatchUp && usedAttempts.length >= ATTEMPTS,
+    'a run is repeated during the startup': time < life.from && at < life.readyAt,
     'a completed time starts again': isKnownDone && !isRepeatedByAdvice(run, seen, facts),
     'two runs overlap': runs.some((other) => other !== run && isDuring(other, at)),
     'a disabled job runs': life.isDisabled,
-    'a run starts in a pause': facts.isPaused(at) && facts.isPaused(at - 1000) && !hasWarnedOfPause,
+    'a run starts in a pause': facts.isPaused(begunAt) && facts.isPaused(begunAt - 1000) && !hasWarnedOfPause,
     'a time starts twice without catchUp': isAutomatic && previousAttempt !== undefined && life.mode === 'none',
     'a dropped time starts':
       !isRequested && (facts.isPaused(time) || facts.isOff(time) || facts.isResolved(time, at - 1000)),
@@ -224,7 +260,7 @@ function judgeReport(report: Report, { lives }: Observations, facts: Facts): str
   const wasDue = isChangeUnknown || deployed.some(({ schedule }) => hasTime(schedule, first));
   return listBroken(first, {
     [`${source} names a time of no schedule`]: report.source === 'log' && schedules.length === 0,
-    [`${source} names a completed time`]: named.some((time) => facts.isStored(time, at - 5000)),
+    [`${source} names a completed time`]: !report.isUnknown && named.some((time) => facts.isStored(time, at - 5000)),
     [`${source} names a resolved time`]: facts.isResolved(first, at - PATIENCE_MS),
     [`${source} names a time in a pause`]: isUntouched && facts.isPaused(first),
     [`${source} names a time of a disabled job`]: isUntouched && facts.isOff(first),
@@ -245,4 +281,23 @@ function judgeList({ at, ranges }: List, seen: Observations, facts: Facts): stri
       'the list lacks an open time': open.includes(time) && !isListed(time),
     }),
   );
+}
+
+/** Between two regular runs, `missed` has exactly the times without a run. Other stories give it more to leave out. */
+function judgeMissedTimes({ at, missed }: List, seen: Observations, facts: Facts): string[] {
+  const { lives, runs, outages, pauses, isLoop } = seen;
+  const isPlain = lives.every(({ schedule, isDisabled }) => schedule === lives[0]!.schedule && !isDisabled);
+  const starts = runs.filter(({ from }) => from < at);
+  if (!isPlain || isLoop || outages.length + pauses.length > 0 || starts.length >= MAX_LOG_ENTRIES) return [];
+  const regular = starts.filter(({ time, from }) => from < time + MINUTE).map(({ time }) => time);
+  return facts.times
+    .filter((time) => Math.min(...regular) < time && time < Math.max(...regular))
+    .flatMap((time) => {
+      const isListed = missed.some((times) => includesTime(times, time));
+      const hasRun = starts.some((run) => run.time === time);
+      return listBroken(time, {
+        '`missed` lacks a time without a run': !isListed && !hasRun && !facts.isResolved(time, at),
+        '`missed` has a time with a run': isListed && hasRun,
+      });
+    });
 }

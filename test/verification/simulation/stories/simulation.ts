@@ -19,7 +19,8 @@ export async function simulate(seed: number, scenario: Scenario, trace?: Trace):
   const seen = await play({ ...api, ...runtime }, seed, scenario);
   const verdict = judge(seen);
   if (trace) for (const line of [...tell(generateStory(seed, scenario), seen), ...verdict.wrongReports]) trace(line);
-  const violations = listViolations(verdict);
+  // The correct scenarios have no wrong report either, so one of them reveals a mutation.
+  const violations = [...listViolations(verdict), ...(scenario.mutation ? verdict.wrongReports : [])];
   const isNew = (finding: string): boolean => !findKnownLimit(finding, seen);
   return {
     seed,

@@ -9,18 +9,20 @@ const call = inPlainNode<typeof import('../run-scenario.js')>(new URL('../run-sc
 
 /** Each batch has its own time limit. */
 const [FIRST_SEEDS, STORIES] = IS_THOROUGH ? [[1, 401, 801, 1201, 1601], 400] : [[1], 30];
-/** The earlier seeds take ten seconds without a result. */
-const FIRST_SEED_OF_MUTATIONS = 28;
+/** The stories of these scenarios take several times as long. */
+const SLOW_STORIES = IS_THOROUGH ? 30 : 4;
 
 describe('Through Nest and the public API', () => {
-  describe.each(SCENARIOS)('the $name', ({ name, disablesJob }) => {
+  describe.each(SCENARIOS)('the $name', ({ name, disablesJob, historyFault, hasRestarts }) => {
+    const isSlow = historyFault ?? hasRestarts;
+    const stories = isSlow ? SLOW_STORIES : STORIES;
     // One batch of the stories with a disabled job keeps the release run within its time.
-    it.each(disablesJob ? [1] : FIRST_SEEDS)(
+    it.each(disablesJob || isSlow ? [1] : FIRST_SEEDS)(
       'complete each time once, or name it, from seed %i on',
       async (firstSeed) => {
-        const result = await call('run', name, firstSeed, STORIES);
+        const result = await call('run', name, firstSeed, stories);
         expect(await call('explain', name, result)).toBe('');
-        expect(result.grants).toBeGreaterThan(3 * STORIES);
+        expect(result.grants).toBeGreaterThan(3 * stories);
         const wrong = (result.runs as readonly StoryResult[]).filter(({ wrongReports }) => wrongReports.length > 0);
         expect(wrong).toEqual([]);
       },
@@ -33,7 +35,7 @@ describe('Through Nest and the public API', () => {
     expect(runs).toMatchObject([{ violations: [], wrongReports: [], limits: expect.arrayContaining([name]) }]);
   });
 
-  it.each(MUTATIONS)('the stories detect the mutation: $name', async ({ name }) => {
-    expect((await call('run', name, FIRST_SEED_OF_MUTATIONS, 40, 1)).failed).not.toEqual([]);
+  it.each(MUTATIONS)('the stories detect the mutation: $name', async ({ name, seed }) => {
+    expect((await call('run', name, seed, 40, 1)).failed).not.toEqual([]);
   });
 });

@@ -88,6 +88,19 @@ export function hasTime(schedule: Schedule, time: number): boolean {
 /** An instance starts, tries to get the lock, or ends a run. */
 export type Trigger = 'start' | 'attempt' | 'end';
 
+/**
+ * - `full history`: its writes fail.
+ * - `denied history`: its writes fail with an error that somebody has to fix, as for a missing right.
+ * - `no history`: its reads fail too.
+ * - `partial`: only a spare server answers for the history.
+ * - `partial without locks`: the same, and all other requests fail.
+ */
+const HISTORY_STYLES = {
+  failure: ['full history', 'denied history', 'no history'],
+  'partial answers': ['partial', 'partial without locks'],
+} as const;
+type HistoryStyle = (typeof HISTORY_STYLES)[keyof typeof HISTORY_STYLES][number];
+
 export interface Fault {
   readonly type: 'fault';
   /** The fault begins with the next such `call` after this trigger. Without one, it begins at once. */
@@ -96,7 +109,7 @@ export interface Fault {
   /** The operator still reaches the store, unless the whole `store` fails. */
   readonly reach: 'store' | 'all instances' | 'one instance';
   /** `cut` loses one answer, and then refuses. A `frozen` store applies the first requests when the fault ends. */
-  readonly style: 'refused' | 'silent' | 'cut' | 'frozen' | 'answers lost' | 'flaky';
+  readonly style: 'refused' | 'silent' | 'cut' | 'frozen' | 'answers lost' | 'flaky' | HistoryStyle;
   /** With 0, one call fails. */
   readonly durationMs: number;
 }
@@ -114,15 +127,17 @@ export type Event =
   | { readonly type: 'deploy'; readonly change: Partial<Version>; readonly overlapMs: number }
   | { readonly type: 'rollback'; readonly overlapMs: number }
   | { readonly type: 'crash'; readonly isOfAll: boolean }
-  /** The next runs throw. */
-  | { readonly type: 'fail'; readonly runs: number }
+  /** The next runs throw, or crash their processes. */
+  | { readonly type: 'fail' | 'poison'; readonly runs: number }
+  /** The next executions of a loop throw between two calls. */
+  | { readonly type: 'fail between calls'; readonly runs: number }
   | { readonly type: 'slow run'; readonly durationMs: number }
   /** The operator finds the last gaps in the application's own data, and asks for each run. */
   | { readonly type: 'fill gaps'; readonly intervalMs: number }
   | { readonly type: 'stop all' | 'pause' | 'resume' | 'resolve' | 'retry' | 'follow advice' };
 
-/** Both are deployments: with `disabled: true` in `@Cron`, and without it. */
-type Action = Event['type'] | 'turn off' | 'turn on';
+/** `turn off` and `turn on` are deployments with `disabled: true` in `@Cron`, and without it. `restart` changes nothing. */
+type Action = Event['type'] | 'turn off' | 'turn on' | 'restart' | 'new schedule' | 'sudden fault';
 
 export interface Story {
   readonly family: Family;
@@ -130,6 +145,8 @@ export interface Story {
   readonly instances: number;
   readonly runMs: number;
   readonly latencyMs: number;
+  /** How long `onApplicationBootstrap` takes. */
+  readonly startupMs: number;
   /** With faults: how long the operator takes to run an advised command. */
   readonly adviceDelayMs: number;
   readonly steps: readonly { readonly at: number; readonly event: Event }[];
@@ -151,8 +168,19 @@ const WEIGHTS: Record<Event['type'], number> = {
   'follow advice': 1,
   'fill gaps': 0,
   fault: 0,
+  poison: 0,
+  'fail between calls': 0,
 };
-const TROUBLES: readonly Event['type'][] = ['stop all', 'crash', 'fail', 'slow run', 'pause', 'fault'];
+const TROUBLES: readonly Event['type'][] = [
+  'stop all',
+  'crash',
+  'fail',
+  'slow run',
+  'pause',
+  'fault',
+  'poison',
+  'fail between calls',
+];
 const MODES: readonly Mode[] = ['none', 'none', 'latest', 'retries', 'all', 'all', 'all'];
 const OVERLAPS_MS = [30_000, 30_000, 30_000, 5 * MINUTE, 40 * MINUTE, -20_000, -20_000];
 
@@ -168,6 +196,23 @@ const PLOTS_WITH_DISABLED_JOB: readonly (readonly Action[])[] = [
   ['turn off', 'pause', 'turn on', 'resume'],
 ];
 
+/** In these plots, scheduled times pass between the steps. */
+const PLOTS_WITH_RESTARTS: readonly (readonly Action[])[] = [
+  ['poison', 'restart'],
+  ['fail', 'restart'],
+  ['new schedule', 'rollback'],
+  ['stop all', 'restart', 'fill gaps'],
+];
+/** The new instances have never seen the record, and take the job for new. */
+const PLOT_WITH_PARTIAL_ANSWERS: readonly Action[] = ['stop all', 'sudden fault', 'restart'];
+
+function pickPlot({ disablesJob, hasRestarts, hasFaults, historyFault, isLoop }: Scenario, prng: Prng): Action[] {
+  if (disablesJob) return [...prng.pick(PLOTS_WITH_DISABLED_JOB)];
+  if (hasRestarts && !isLoop) return [...prng.pick(PLOTS_WITH_RESTARTS)];
+  if (historyFault === 'partial answers' && prng.chance(0.5)) return [...PLOT_WITH_PARTIAL_ANSWERS];
+  return hasFaults ? ['fault'] : [];
+}
+
 export function generateStory(seed: number, scenario: Scenario): Story {
   const prng = new Prng(seed);
   const family = prng.pick(scenario.hasFaults ? [NIGHTLY, HOURLY, HOURLY, HOURLY, FREQUENT] : [NIGHTLY, HOURLY]);
@@ -177,8 +222,7 @@ export function generateStory(seed: number, scenario: Scenario): Story {
     className: 'Job',
     isDisabled: false,
   };
-  const plot = scenario.disablesJob ? [...prng.pick(PLOTS_WITH_DISABLED_JOB)] : [];
-  if (scenario.hasFaults) plot.push('fault');
+  const plot = pickPlot(scenario, prng);
   const staysUp = prng.chance(0.4);
   const steps: Story['steps'][number][] = [];
   let { schedule } = version;
@@ -186,7 +230,8 @@ export function generateStory(seed: number, scenario: Scenario): Story {
   // Most jobs have had a run before anything happens.
   let at = START + (prng.chance(0.85) ? family.periodMs : MINUTE);
   let faultUntil = 0;
-  const addFault = (fault: Fault, from: number): void => {
+  const addFault = (given: Fault, from: number): void => {
+    const fault = scenario.historyFault ? toHistoryFault(given, scenario.historyFault, family, prng) : given;
     const isAtRun = fault.after === 'attempt' || fault.after === 'end';
     faultUntil = Math.max(faultUntil, (isAtRun ? nextTime(schedule, from) : from) + fault.durationMs);
     steps.push({ at: from, event: fault });
@@ -200,14 +245,17 @@ export function generateStory(seed: number, scenario: Scenario): Story {
       ...(isPaused && { pause: 0, resume: 6 }),
       ...(hasTrouble && { resolve: 2, retry: 2, 'follow advice': 2, 'fill gaps': 2 }),
       ...(scenario.hasFaults && (faultUntil > at + MINUTE ? { fault: 2, deploy: 14 } : { fault: 10 })),
+      ...(scenario.hasRestarts && { poison: 3 }),
+      ...(scenario.isLoop && { 'fail between calls': 3 }),
       ...(staysUp && { 'stop all': 0, fail: 3, 'slow run': 2 }),
     });
-    const action = plot.length > 0 && prng.chance(0.75) ? plot.shift()! : pickAction();
+    const isOfPlot = plot.length > 0 && prng.chance(0.75);
+    const action = isOfPlot ? plot.shift()! : pickAction();
     const event = toEvent(action, family, staysUp, prng);
     const { type } = event;
     // A backlog needs a long downtime, and a job that is enabled again within its `catchUp`.
     const timing =
-      action === 'turn off' && isDown
+      (action === 'turn off' && isDown) || action === 'sudden fault' || (isOfPlot && scenario.hasRestarts)
         ? 'muchLater'
         : action === 'turn on' && prng.chance(0.4)
           ? 'soon'
@@ -235,6 +283,7 @@ export function generateStory(seed: number, scenario: Scenario): Story {
     steps: steps.filter((_, index) => !scenario.omittedSteps?.includes(index)),
     recoverAt: betweenSeconds(Math.max(at, faultUntil) + 10 * MINUTE + prng.below((2 * family.periodMs) / 1000) * 1000),
     adviceDelayMs: prng.pick([700, 700, 20_700, 5 * MINUTE + 700, 1.3 * family.periodMs + 700, 30 * DAY]),
+    startupMs: scenario.hasRestarts ? prng.pick([0, 0, 20_000]) : 0,
   };
 }
 
@@ -251,6 +300,12 @@ function toFault(after: Trigger | undefined, { periodMs }: Family, prng: Prng): 
   };
 }
 
+/** Such a fault matters once it has lasted for some runs. */
+function toHistoryFault(fault: Fault, kind: keyof typeof HISTORY_STYLES, { periodMs }: Family, prng: Prng): Fault {
+  const durationMs = prng.pick([fault.durationMs, 1.5 * periodMs, 3.5 * periodMs]);
+  return { ...fault, reach: 'store', style: prng.pick<HistoryStyle>(HISTORY_STYLES[kind]), durationMs };
+}
+
 function toEvent(type: Action, family: Family, staysUp: boolean, prng: Prng): Event {
   const { schedules, periodMs } = family;
   switch (type) {
@@ -262,6 +317,15 @@ function toEvent(type: Action, family: Family, staysUp: boolean, prng: Prng): Ev
       const change = prng.pick([schedule, schedule, schedule, mode, name, {}, {}]);
       return { type, change, overlapMs: prng.pick(OVERLAPS_MS) };
     }
+    case 'sudden fault':
+      return toFault(undefined, family, prng);
+    case 'restart':
+    case 'new schedule':
+      return {
+        type: 'deploy',
+        change: type === 'restart' ? {} : { schedule: prng.pick(schedules) },
+        overlapMs: 30_000,
+      };
     case 'turn off':
     case 'turn on': {
       const schedule = prng.chance(type === 'turn off' ? 0.5 : 0.2) && { schedule: prng.pick(schedules) };
@@ -274,6 +338,9 @@ function toEvent(type: Action, family: Family, staysUp: boolean, prng: Prng): Ev
       return { type, isOfAll: !staysUp && prng.chance(0.3) };
     case 'fail':
       return { type, runs: prng.pick([1, 1, 3]) };
+    case 'poison':
+    case 'fail between calls':
+      return { type, runs: prng.pick([1, 2, 6]) };
     case 'slow run':
       return { type, durationMs: prng.pick(periodMs < HOUR ? [2 * MINUTE, 12 * MINUTE] : [10 * MINUTE, 70 * MINUTE]) };
     case 'fill gaps':

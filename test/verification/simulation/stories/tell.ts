@@ -20,9 +20,9 @@ export function tell(
       at: from,
       text: `#${id} starts with ${schedule.cron} in ${schedule.zone ?? 'UTC'}, catchUp: ${mode}${isDisabled ? ', disabled' : ''}`,
     })),
-    ...runs.map(({ from, until, life, time, result, storedAt }) => ({
+    ...runs.map(({ from, until, life, time, call, result, storedAt }) => ({
       at: from,
-      text: `#${life.id} runs ${format(time)}: ${result}${result === 'done' ? describeStorage(until, storedAt) : ''}`,
+      text: `#${life.id} runs ${format(time)}${call ? ` for ${call.tenant}` : ''}: ${result}${result === 'done' ? describeStorage(until, storedAt) : ''}`,
     })),
     ...warnings.map(({ at, life, text }) => ({ at, text: `#${life.id}: ${text}` })),
     ...requests.map(({ at, time, isAdvised }) => ({

@@ -1,21 +1,24 @@
 import { setImmediate } from 'node:timers/promises';
 import { Module, type INestApplicationContext, type Type } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import { Cron, ScheduleModule } from '@nestjs/schedule';
+import { ScheduleModule } from '@nestjs/schedule';
 import type { LockStore } from '../../../../lib/index.js';
-import { MemoryLogs } from '../../../support/memory-logs.js';
+import { defineProviders, type Application } from './application.js';
 import type { Build } from './build.js';
 import { Connection } from './connection.js';
 import { Faults } from './faults.js';
 import type { GlobalClock, TimerOwner } from './global-clock.js';
-import { Observations, type Life, type Outage, type Run, type Times } from './observations.js';
+import { Observations, type Call, type Life, type Outage, type Run, type Times } from './observations.js';
 import { Operator } from './operator.js';
 import type { Scenario } from './scenarios.js';
 import { MINUTE, nextTime, START, type Event, type Story, type Version } from './story.js';
+import { mutateStore } from './store-mutations.js';
+import { createLogs, createLogsWithSpare } from './story-logs.js';
 
 /** Monitoring runs the check this long after each step and each scheduled time. */
 const CHECK_AFTER_MS = 140_000;
 const RESTART_MS = 10_000;
+const CRASH_AFTER_MS = 1500;
 /** The clock jumps at most this far during a run, which keeps its lock alive, and while instances react to an event. */
 const [JUMP_IN_RUN_MS, JUMP_AFTER_EVENT_MS] = [18_000, 34_000];
 /** A lease ends within this time after a fault has begun. */
@@ -41,10 +44,12 @@ export class World {
     this.#probeHealth();
     const { checks, end } = this.#seen;
     if (this.scenario.hasFaults && (checks.at(-1)?.fails || this.clock.now === end)) await this.#readStatus();
+    else if (this.scenario.hasRestarts && this.clock.now === end) await this.#readStatus();
   };
   /** Counts the events after which no earlier deployment or crash starts further instances. */
   #generation = 0;
-  #failingRuns = 0;
+  /** How many of the next runs have each problem. */
+  readonly #troubles = { fail: 0, poison: 0, 'fail between calls': 0 };
   #slowRunMs: number | undefined;
   #lastActivityAt = START;
   #lastStepAt = START;
@@ -62,6 +67,7 @@ export class World {
     });
     this.#operator = new Operator(build, this.#store, clock, this.#seen);
     this.#versions = [story.version];
+    this.#seen.isLoop = scenario.isLoop === true;
   }
 
   async play(): Promise<Observations> {
@@ -164,7 +170,9 @@ export class World {
       case 'crash':
         return event.isOfAll ? this.#crashAll() : this.#crashOne();
       case 'fail':
-        this.#failingRuns = event.runs;
+      case 'poison':
+      case 'fail between calls':
+        this.#troubles[event.type] = event.runs;
         return;
       case 'slow run':
         this.#slowRunMs = event.durationMs;
@@ -199,7 +207,7 @@ export class World {
       if (this.#operator.isCutOff) return this.#plan(this.#faults.active[0]!.until + 700, () => obey(times));
       this.#advised.delete(JSON.stringify(times));
       this.#lastStepAt = this.clock.now;
-      await this.#operator.obey(times, !this.scenario.omitsCondition);
+      await this.#operator.obey(times, this.scenario.mutation !== 'no condition');
     };
     for (const times of commands) {
       if (!this.#advised.has(JSON.stringify(times)))
@@ -211,14 +219,16 @@ export class World {
   /** The answer can need timers, so the story goes on meanwhile. */
   #probeHealth(): void {
     const [instance, at] = [this.#living[0], this.clock.now];
-    if (!instance) return;
+    const app = instance && this.#apps.get(instance);
+    if (!app) return;
     this.clock.owner = instance;
-    const locks = this.#apps.get(instance)!.get(this.build.LockManager);
+    const locks = app.get(this.build.LockManager);
     void locks.health().then(({ status }) => this.#seen.health.push({ at, status }));
   }
 
   async #recover(): Promise<void> {
     this.#slowRunMs = undefined;
+    this.#troubles.poison = 0;
     await this.#faults.endAll();
     await this.#operator.resume();
     if (this.#living.length === 0 || this.#version.isDisabled)
@@ -246,8 +256,8 @@ export class World {
     for (const instance of this.#living) this.#kill(instance);
   }
 
-  #crashOne(): void {
-    const [victim, generation] = [this.#running[0]?.life ?? this.#living[0], this.#generation];
+  #crashOne(victim = this.#running[0]?.life ?? this.#living[0]): void {
+    const generation = this.#generation;
     if (victim?.until !== Infinity) return;
     this.#kill(victim);
     this.#plan(this.clock.now + RESTART_MS, () => generation === this.#generation && this.#start(this.#version));
@@ -257,10 +267,8 @@ export class World {
     for (const instance of instances.filter(({ until }) => until === Infinity)) {
       this.clock.owner = instance;
       instance.until = this.clock.now;
-      void this.#apps
-        .get(instance)!
-        .close()
-        .then(() => this.#kill(instance));
+      // An application has no shutdown hooks before the end of its startup.
+      void Promise.resolve(this.#apps.get(instance)?.close()).then(() => this.#kill(instance));
       await setImmediate();
     }
   }
@@ -273,7 +281,8 @@ export class World {
 
   async #start(version: Version): Promise<void> {
     const { lives, warnings } = this.#seen;
-    const instance: Instance = { ...version, id: lives.length + 1, from: this.clock.now, until: Infinity };
+    const [from, readyAt] = [this.clock.now, this.clock.now + this.story.startupMs];
+    const instance: Instance = { ...version, id: lives.length + 1, from, readyAt, until: Infinity };
     lives.push(instance);
     this.#faults.notice('start', instance);
     this.clock.owner = instance;
@@ -281,10 +290,10 @@ export class World {
       this.build.DistributedLockModule.forRoot({ store: this.#connect(instance) }),
       ScheduleModule.forRoot(),
     ];
-    @Module({ imports, providers: [this.#defineJob(instance)] })
+    @Module({ imports, providers: this.#defineProviders(instance) })
     class AppModule {}
     const warn = (text: unknown): void => {
-      if (this.scenario.hasNoLog) return;
+      if (this.scenario.mutation === 'no log') return;
       // Nest has one logger for all applications of a process.
       const warning = {
         at: this.clock.now,
@@ -295,28 +304,28 @@ export class World {
       if (this.scenario.hasFaults) this.#planAdvice(this.#operator.readAdvice(warning));
     };
     const logger = { log: () => undefined, warn, error: warn };
-    const app = await NestFactory.createApplicationContext(AppModule, { logger, abortOnError: false });
-    this.#apps.set(instance, app.enableShutdownHooks([SHUTDOWN_SIGNAL]));
+    const started = NestFactory.createApplicationContext(AppModule, { logger, abortOnError: false }).then((app) =>
+      this.#apps.set(instance, app.enableShutdownHooks([SHUTDOWN_SIGNAL])),
+    );
+    // A slow startup needs timers, so the story goes on meanwhile.
+    if (readyAt > from) this.#plan(readyAt, () => undefined);
+    else await started;
     await setImmediate();
   }
 
-  #defineJob(life: Life): Type {
-    const { LockSignal, ScheduledTime, WithLock } = this.build;
-    const catchUp = this.story.family.catchUps[life.mode];
-    const work = (time: Date, signal: AbortSignal): Promise<void> => this.#work(life, Number(time), signal);
-    class Job {
-      @Cron(life.schedule.cron, { timeZone: life.schedule.zone ?? 'UTC', disabled: life.isDisabled })
-      @WithLock('job', catchUp ? { catchUp } : {})
-      async run(@ScheduledTime() time?: Date, @LockSignal() signal?: AbortSignal): Promise<void> {
-        await work(time!, signal!);
-      }
-    }
-    return Object.defineProperty(Job, 'name', { value: life.className });
+  #defineProviders(life: Life): Type[] {
+    const { build, story, scenario, clock } = this;
+    const work: Application['work'] = (time, signal, call) => this.#work(life, Number(time), signal, call);
+    const findNextTenant = (): void => {
+      if (this.#troubles['fail between calls']-- > 0) throw new Error('The next tenant was not found.');
+    };
+    return defineProviders({ build, story, scenario, clock, life, work, findNextTenant });
   }
 
-  async #work(life: Life, time: number, signal: AbortSignal): Promise<void> {
-    const run: Run = { time, life, from: this.clock.now, until: Infinity, result: 'running' };
-    const [durationMs, fails] = [this.#slowRunMs ?? this.story.runMs, this.#failingRuns-- > 0];
+  async #work(life: Life, time: number, signal: AbortSignal, call: Call | undefined): Promise<void> {
+    const run: Run = { time, call, life, from: this.clock.now, until: Infinity, result: 'running' };
+    const [durationMs, fails] = [this.#slowRunMs ?? this.story.runMs, this.#troubles.fail-- > 0];
+    if (this.#troubles.poison-- > 0) this.#plan(run.from + CRASH_AFTER_MS, () => this.#crashOne(life));
     this.#slowRunMs = undefined;
     this.#seen.runs.push(run);
     // The clock must not jump over its end.
@@ -335,22 +344,18 @@ export class World {
     run.result = result;
   }
 
-  /** With faults, the store has an archive like Redis, whose requests can fail one by one. */
   #createStore(): LockStore {
+    const { hasFaults, historyFault } = this.scenario;
     const store = new this.build.MemoryStore();
-    if (!this.scenario.hasFaults) return store;
-    const logs = new MemoryLogs();
-    const { logArchive } = logs;
-    return Object.assign(store, {
-      logArchive,
-      appendToLog: logs.appendToLog.bind(logs),
-      readLogs: logs.readLogs.bind(logs),
-    });
+    if (!hasFaults) return store;
+    const isMainAway = (): boolean => this.#faults.active.length > 0;
+    return Object.assign(store, historyFault === 'partial answers' ? createLogsWithSpare(isMainAway) : createLogs());
   }
 
   #connect(instance: Instance): LockStore {
-    const server = this.scenario.hasSeparateStores ? this.#createStore() : this.#store;
-    const network = { clock: this.clock, faults: this.#faults, seen: this.#seen, latencyMs: this.story.latencyMs };
-    return new Connection(server, instance, network).store;
+    const { build, clock, story, scenario } = this;
+    const server = scenario.mutation === 'separate stores' ? this.#createStore() : this.#store;
+    const network = { build, clock, faults: this.#faults, seen: this.#seen, latencyMs: story.latencyMs };
+    return new Connection(mutateStore(server, scenario.mutation), instance, network).store;
   }
 }
