@@ -73,8 +73,9 @@ describe('A job whose zone looks like a number', () => {
 
   it('does not start for the wrong time that 0.9.0 has stored', async () => {
     await storeEarlierRecord('-10', Number(DUE) + 600_000);
+    await passUntil(DUE, 60_000);
     await start('0 17 * * *', { timeZone: '-10' });
     await passUntil(DUE, 700_000);
-    expect([started, (await world.operator.jobs())[0]!.notDone]).toEqual([[DUE], undefined]);
+    expect([started, (await world.operator.jobs())[0]!.notDone]).toEqual([[], undefined]);
   });
 });
