@@ -1,5 +1,5 @@
 import { JOB_KINDS } from '../job-kind.js';
-import type { JobContext } from '../job.js';
+import type { JobContext, TimedTick } from '../job.js';
 import type { OwnJob, OwnJobs } from '../own-jobs.js';
 import { findObstacle } from '../planning/incomplete-run.js';
 import { IDLE_CHECK_MS } from '../schedule/job-periods.js';
@@ -17,6 +17,8 @@ const START_PATIENCE_MS = 120_000;
 export class JobStarter {
   /** For each job, the start that is due, and the monotonic time since which it has been late without a known reason. */
   readonly #waits = new Map<string, { readonly start: string; readonly since: number }>();
+  /** The executions of loops that this instance has started, and that have not ended. */
+  readonly #openLoops = new Set<string>();
 
   constructor(
     private readonly context: JobContext,
@@ -38,11 +40,7 @@ export class JobStarter {
     }
     const activity = this.ownJobs.activityOf(own.job);
     const isHanging = activity.locks.size > 0;
-    if (start && !isHanging && this.#now >= activity.pausedUntil && own.trigger.switch()?.isOn) {
-      // Another decorator may keep the tick from the method, and must not be called every few seconds.
-      activity.pausedUntil = this.#now + IDLE_CHECK_MS;
-      void own.trigger.fire(start);
-    }
+    if (start && !isHanging && this.#now >= activity.pausedUntil && own.trigger.switch()?.isOn) this.#fire(own, start);
     return due !== undefined && this.#noteWait(own, due, isHanging ? 'hanging' : 'unknown');
   }
 
@@ -53,6 +51,19 @@ export class JobStarter {
 
   get #now(): number {
     return this.context.runtime.clock.monotonic();
+  }
+
+  #fire({ job, trigger }: OwnJob, start: TimedTick): void {
+    const { loop } = start.repeat ?? {};
+    const execution = loop && `${loop.recordId} ${start.time} ${loop.execution}`;
+    // While its first call waits for the store, the record can lack this execution, and the planner keeps asking for it.
+    if (execution && this.#openLoops.has(execution)) return;
+    // Another decorator may keep the tick from the method, and must not be called every few seconds.
+    this.ownJobs.activityOf(job).pausedUntil = this.#now + IDLE_CHECK_MS;
+    const ended = trigger.fire(start);
+    if (!execution) return;
+    this.#openLoops.add(execution);
+    void Promise.allSettled([ended]).then(() => this.#openLoops.delete(execution));
   }
 
   /** Whether any work holds the key of the job. A loop has other keys in each call, so only its own calls count. */
