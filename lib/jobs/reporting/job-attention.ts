@@ -9,7 +9,7 @@ import { isUnattended, overdueTimeOf, type JobStatus } from './job-status.js';
 
 /** The facts that decide the alerts and the advice for a job, as one instance knows them. */
 export interface Attention {
-  /** The scheduler of this instance runs the job. */
+  /** The scheduler of this instance runs the job. The command line leaves it out, because it can't tell. */
   readonly hasJob: boolean;
   /** The next scheduled time follows the latest one within minutes. */
   readonly isFrequent: boolean;

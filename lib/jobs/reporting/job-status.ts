@@ -195,7 +195,10 @@ export function findRecentProblem({ record, events, now }: JobState, runs = runs
   return latest && !isSameTime && !isBehindBlockedRun ? latest : requested;
 }
 
-/** Whether no instance has had the job since it was missed. Any such instance would have advanced `nextAt`. */
+/**
+ * Whether no instance has had the job since it was missed. Any such instance would have advanced `nextAt`. Nobody has
+ * stored that miss, so the reader adds it with `presumed`.
+ */
 export function isUnattended({ incomplete, nextAt }: JobStatus): boolean {
   return incomplete?.cause === 'absent' && nextAt !== undefined && nextAt <= incomplete.scheduledAt;
 }

@@ -29,7 +29,7 @@ type Outlook =
   | 'starts unless removed'
   /** The same on the command line, which can't tell whether an instance has the job. */
   | 'starts if an instance runs'
-  /** The next run of a frequent job follows within minutes. */
+  /** The next run of a frequent job follows within minutes. The command line skips this one, to give a person the choice. */
   | 'replaced soon';
 
 /** The run stays incomplete until an operator acts. */
