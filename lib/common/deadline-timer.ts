@@ -1,4 +1,4 @@
-import type { Runtime } from './runtime.js';
+import { runInBackground, type Runtime } from './runtime.js';
 
 export interface DeadlineTimerOptions {
   /** Whether the timer keeps the process alive. Default false. */
@@ -42,6 +42,11 @@ export class DeadlineTimer {
     this.#firesAt = Math.min(dueAt, now + longestDelayMs);
     this.#expectedAt = now + delayMs;
     this.#cancelTimer = this.runtime.timers.start(this.#fire, delayMs, keepAlive);
+  }
+
+  /** Fires now if a blocked event loop has made the timer late. */
+  fireIfDue(): void {
+    if (this.#firesAt <= this.runtime.clock.monotonic()) runInBackground(this.#fire);
   }
 
   /** Forgets all deadlines. */

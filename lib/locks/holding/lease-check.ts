@@ -26,7 +26,7 @@ export class LeaseCheck {
 
   constructor(
     private readonly timers: Timers,
-    private readonly watchdog: Pick<Watchdog, 'blockedMs'>,
+    private readonly watchdog: Pick<Watchdog, 'blockedMs' | 'catchUp'>,
   ) {}
 
   /**
@@ -38,7 +38,10 @@ export class LeaseCheck {
     while (lock.isStale && uselessRenewals < MOST_USELESS_RENEWALS && !isStopped()) {
       const refreshedBefore = this.#refreshedCalls;
       let isAnswered = false;
+      // Work that has begun needs its renewals too. They must be sent before this work can block the event loop again.
+      this.watchdog.catchUp();
       yield this.#renewBriefly(lock).then((result) => (isAnswered = result));
+      this.watchdog.catchUp();
       if (!isAnswered || lock.loss) return;
       if (!lock.isStale) return void this.#refreshedCalls++;
       // If the same answer has let another call begin, this call is one step closer to its own turn.

@@ -81,6 +81,11 @@ export class Watchdog {
     this.#insert(watchable, at);
   }
 
+  /** Handles what is overdue, without waiting for the event loop to run its timers. */
+  catchUp(): void {
+    this.#timer.fireIfDue();
+  }
+
   #insert(watchable: Watchable, at: Timestamp): void {
     const dueAt = watchable.dueAt(at);
     const index = Math.floor(dueAt / BUCKET_MS);

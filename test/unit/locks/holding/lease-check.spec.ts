@@ -57,6 +57,18 @@ describe('Work whose lease is stale', () => {
     expect(Math.min(...leases)).toBeGreaterThan(FRESH_MS);
   });
 
+  it('keeps its lock after it has begun, while the next calls compute one after the other', async () => {
+    const { locks, runtime, warnings } = setUp();
+    const computeAndSave = () => {
+      runtime.pause(TTL_MS / 3);
+      return pause(runtime, 10);
+    };
+    const calls = watch(Promise.all([...'abcdefgh'].map((key) => locks.withLock(key, computeAndSave))));
+    await runtime.advance(0);
+    await runtime.advance(10);
+    expect([calls.outcome, warnings]).toEqual([{ value: Array(8).fill(undefined) }, []]);
+  });
+
   it('has the events of an ordinary call', async () => {
     const { runtime, events, leases, callBehindBlock } = setUp();
     callBehindBlock(25_000);
@@ -122,7 +134,7 @@ describe('Work whose lease is stale', () => {
   it.each([
     [2, 29_698],
     [Infinity, 17_698],
-  ])('begins if other code blocks the process during %d renewals', async (blocks, leaseMs) => {
+  ])('begins after three renewals if other code blocks the process during %d of them', async (blocks, leaseMs) => {
     let renewals = 0;
     const { runtime, leases, callBehindBlock } = setUp((memory) =>
       withMethods(memory, {
@@ -135,7 +147,8 @@ describe('Work whose lease is stale', () => {
     );
     callBehindBlock(15_000);
     await runtime.advance(0);
-    expect([leases, renewals]).toEqual([[leaseMs], 3]);
+    // The watchdog may have sent the next one already.
+    expect([leases, renewals]).toEqual([[leaseMs], blocks === 2 ? 3 : 4]);
   });
 
   it.each(['its signal', 'a shutdown'])('does not begin if %s stops it during the renewal', async (cause) => {
