@@ -101,7 +101,7 @@ class MikroOrmGuard extends SqlGuard {
   ) {
     // MikroORM also chooses the version of its Knex or Kysely.
     const patches = new PatchCheck('@mikro-orm/core', hasMethods(em, 'getComparator', 'upsertMany'));
-    patches.require(knowsEntities(em), OUTDATED_ENTITIES);
+    if (patches.isReal) patches.require(knowsEntities(em), OUTDATED_ENTITIES);
     super({
       session: sessionOf(em),
       handle: em.config,

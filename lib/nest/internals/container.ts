@@ -97,20 +97,24 @@ export function excludeFromHookOrder(modules: ModulesContainer, token: Injection
 }
 
 /**
- * Nest calls no lifecycle hooks for modules that the `LazyModuleLoader` loads. An error of `hook` fails that load.
- * @param hook gets the loaded module and all that it imports. Other modules can belong to a load that is still running,
- * or to one that has failed.
+ * Nest calls no lifecycle hooks for modules that the `LazyModuleLoader` loads. So this calls `hook` when a load begins.
+ * An error of `hook` fails that load.
+ * @param hook gets the promise of the loaded module and all that it imports. Other modules can belong to a load that is
+ * still running, or to one that has failed.
  */
-export function afterLazyLoad(
+export function onLazyLoad(
   loader: LazyModuleLoader,
   modules: ModulesContainer,
-  hook: (loaded: readonly NestModule[]) => unknown,
+  hook: (loading: Promise<readonly NestModule[]>) => Promise<unknown>,
 ): void {
   const load = loader.load.bind(loader);
-  loader.load = async (...args) => {
-    const moduleRef = await load(...args);
+  const modulesOfLoad = (moduleRef: ModuleRef): NestModule[] => {
     const module = findModule(modules, moduleRef);
-    await hook(module ? withImports(module) : [...modules.values()]);
+    return module ? withImports(module) : [...modules.values()];
+  };
+  loader.load = async (...args) => {
+    const moduleRef = load(...args);
+    await hook(moduleRef.then(modulesOfLoad));
     return moduleRef;
   };
 }

@@ -4,6 +4,7 @@ import { warnOfVersion } from './unsupported-version.js';
 const UNORDERED_START =
   'Locked jobs can run on each instance or miss runs, and a leader can start before the application is ready.';
 const UNORDERED_SHUTDOWN = 'Shutdown hooks can close a database before the work under locks has ended.';
+const CALLED_BY_HAND = ' If your own code calls the lifecycle hooks of all providers, ignore this warning.';
 
 /** For each lifecycle hook, the protected method of the application that calls it on all modules. */
 const HOOKS = {
@@ -76,13 +77,13 @@ export class HookPhases {
     if (this.open.includes(hook)) this.confirmed.add(hook);
     // An application can call hooks once more, as it does to start its lazy modules.
     if (this.confirmed.has(hook)) return;
-    this.warnOnce(HOOKS[hook].effect);
+    this.warnOnce(HOOKS[hook].effect, CALLED_BY_HAND);
     await this.phases[hook].before(signal);
     await this.phases[hook].after?.(signal);
   }
 
-  private warnOnce(effect: string): void {
-    if (!this.loggedEffects.has(effect)) warnOfVersion('@nestjs/core', effect);
+  private warnOnce(effect: string, remark = ''): void {
+    if (!this.loggedEffects.has(effect)) warnOfVersion('@nestjs/core', effect + remark);
     this.loggedEffects.add(effect);
   }
 }

@@ -1,5 +1,5 @@
 import type { LazyModuleLoader, ModulesContainer } from '@nestjs/core';
-import { afterLazyLoad, type NestModule } from '../internals/container.js';
+import { onLazyLoad, type NestModule } from '../internals/container.js';
 import { bindLockManagers } from '../lock-explorer.js';
 import { refuseMissingManagers } from '../manager-injection.js';
 
@@ -14,6 +14,9 @@ export class ReadyModules {
    */
   readonly listeners = new Set<(added: readonly NestModule[]) => unknown>();
   private ready: Set<NestModule> | undefined;
+  /** The modules that were not ready when a load failed. */
+  private readonly doubtful = new WeakSet<NestModule>();
+  private runningLoads = 0;
 
   constructor(private readonly modules: ModulesContainer) {}
 
@@ -26,15 +29,45 @@ export class ReadyModules {
     // Nest 10 and 11 initialize a microservice twice.
     if (this.ready) return;
     bindLockManagers(this.modules, this.all);
-    const ready = (this.ready = new Set(this.all));
-    afterLazyLoad(loader, this.modules, (loaded) => {
-      refuseMissingManagers(this.modules, loaded);
-      // Before Nest 11.2, the load has also created new instances in the earlier modules that it imports.
-      bindLockManagers(this.modules, loaded);
-      const added = loaded.filter((module) => !ready.has(module));
-      const results = [...this.listeners].map((listener) => listener(added));
-      for (const module of added) ready.add(module);
-      return Promise.all(results);
-    });
+    this.ready = new Set(this.all);
+    onLazyLoad(loader, this.modules, (loading) => this.follow(loading));
+  }
+
+  /**
+   * Adds the modules of loads that have begun before `start`, as in a constructor. They can be told from the modules of
+   * other loads only while none of those is running.
+   */
+  async addEarlyLoads(): Promise<void> {
+    if (this.runningLoads > 0) return;
+    const early = this.unready.filter((module) => !this.doubtful.has(module));
+    if (early.length > 0) await this.add(early);
+  }
+
+  private get unready(): NestModule[] {
+    return [...this.modules.values()].filter((module) => this.ready?.has(module) === false);
+  }
+
+  private async follow(loading: Promise<readonly NestModule[]>): Promise<void> {
+    this.runningLoads++;
+    try {
+      await this.add(await loading);
+    } catch (error) {
+      for (const module of this.unready) this.doubtful.add(module);
+      throw error;
+    } finally {
+      this.runningLoads--;
+    }
+    await this.addEarlyLoads();
+  }
+
+  private add(loaded: readonly NestModule[]): Promise<unknown> {
+    const ready = this.ready!;
+    refuseMissingManagers(this.modules, loaded);
+    // Before Nest 11.2, a load also creates new instances in the earlier modules that it imports.
+    bindLockManagers(this.modules, loaded);
+    const added = loaded.filter((module) => !ready.has(module));
+    const results = [...this.listeners].map((listener) => listener(added));
+    for (const module of added) ready.add(module);
+    return Promise.all(results);
   }
 }

@@ -231,3 +231,29 @@ it('A lazy load accepts an instance that was frozen after it got its lock manage
   await load(moduleOf({ imports: [Shared] }));
   expect(await frozen.run()).toBe('done');
 });
+
+describe('A load that a constructor begins', () => {
+  it.each(['before', 'after'])(
+    'has its leader and its lock manager if a hook awaits it %s that of the lock module',
+    async (order) => {
+      const leader = leaderOf('early');
+      const lazy = moduleOf({ providers: [leader.type, { provide: Export, useFactory: () => new Export() }] });
+      const hookHasBegun = deferred<void>();
+      let loaded!: ModuleRef;
+      const useFactory = (loader: LazyModuleLoader): object => {
+        const loading = loader.load(() => hookHasBegun.promise.then(() => lazy));
+        return {
+          async onModuleInit() {
+            hookHasBegun.resolve();
+            loaded = await loading;
+          },
+        };
+      };
+      const providers = [{ provide: 'hook', inject: [LazyModuleLoader], useFactory }];
+      if (order === 'before') await start([{ module: moduleOf({ providers }), global: true }, lockModule()]);
+      else await start([lockModule()], providers);
+      expect(await loaded.get(Export).run()).toBe('done');
+      await leader.leads;
+    },
+  );
+});
