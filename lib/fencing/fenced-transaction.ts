@@ -62,9 +62,9 @@ export type TransactionOf<Db> = Db extends { $transaction(callback: (tx: infer P
                             : never;
 
 /**
- * Runs `callback` in a database transaction that only the latest holder of a lock can commit. It claims the keys of the
- * lock before `callback`, and succeeds only if the transaction with that claim commits. If there is an error, it rolls back
- * and throws the error.
+ * Runs `callback` in a database transaction, unless a later holder of the lock has already claimed its keys in that
+ * database. It claims the keys before `callback`, and succeeds only if the transaction with that claim commits. If there
+ * is an error, it rolls back and throws the error.
  *
  * ```ts
  * await fencedTransaction(pool, lock, async (tx) => {

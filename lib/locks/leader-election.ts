@@ -53,7 +53,7 @@ export type LeaderCallbacks = OnLeadershipAcquired & Partial<OnLeadershipLost>;
 
 /** The participation of this process in an election. */
 export interface Election {
-  /** Whether this process is the leader, by its own clock. */
+  /** Whether this process is the leader, as far as it knows. As with `Lock.held`, another one can believe the same. */
   readonly isLeader: boolean;
   /**
    * Leaves the election, and steps down if this process is the leader. Resolves when both callbacks have ended and the

@@ -8,6 +8,7 @@ export interface LockOptions {
   /**
    * How long the key stays locked if the holder crashes or loses its connection. Default 30 s. A shorter ttl frees the
    * key of a crashed holder sooner, but costs more renewals and tolerates only shorter pauses of the process.
+   * PostgreSQL and ZooKeeper free the key when the session of the holder ends instead.
    */
   readonly ttl?: Duration;
   /**
@@ -58,6 +59,9 @@ export interface LockOptions {
    * The name of the work under this key. Work that is done doesn't run again: `withLock` and `@WithLock` methods resolve
    * with undefined, `tryAcquire` returns null, and `acquire` throws `LockDoneError`. Work that threw, or whose lock was
    * lost, is not done. After `acquire`, call `lock.complete()` when the work is done. Default: the work always runs.
+   *
+   * The work can still run twice, for example after a crash just before its completion marker is saved, or if the store
+   * loses its data. docs/run-once.md lists the cases.
    */
   readonly once?: string;
   /**

@@ -15,19 +15,23 @@ export abstract class Lock implements AsyncDisposable {
   abstract readonly keys: readonly string[];
   /**
    * Higher than the token of every earlier lock on any of the keys. It has up to 16 digits, so store it in a `bigint`
-   * column, not in an `integer` one.
+   * column, not in an `integer` one. After the store has lost its data, tokens rise only if the clocks are correct.
    * @throws LockOptionsError for a lock with `slots` or `mode: 'shared'`, because parallel holders would refuse each
    *   other's writes.
    */
   abstract readonly fencingToken: number;
   /**
-   * Aborts with a `LockLostError` when the lock is lost, at the latest when its lease expires.
+   * Aborts with a `LockLostError` when this process learns that the lock is lost, at the latest when the lock expires.
    * It also aborts when the callback of `withLock` or the `@WithLock` method throws, so that its other tasks stop.
    */
   abstract readonly signal: AbortSignal;
-  /** Whether the lease is still valid by the clock of this process. While it is, nobody else can get the lock. */
+  /**
+   * Whether this process still holds the lock, as far as it knows. It reads its own clock, and doesn't ask the store.
+   * So the key can have a second holder while this is true, for example after the store has lost its data, or after a
+   * release by force. docs/safety.md lists the cases. Protect important data with a guarded write.
+   */
   abstract readonly held: boolean;
-  /** How long the lease is still valid, in ms. 0 after a loss or release. */
+  /** The time until the lock expires unless it is renewed, in ms. 0 after a known loss or a release. */
   abstract readonly remaining: number;
 
   /** The option `slots`. Undefined for a lock without it. */
@@ -43,18 +47,18 @@ export abstract class Lock implements AsyncDisposable {
   /** Why the lock was lost. Undefined while it is held, and after a normal release. */
   abstract readonly loss: LockLostError | undefined;
 
-  /** @throws LockLostError if the lock is not held any more. */
+  /** @throws LockLostError if `held` is false. */
   abstract assertHeld(): void;
 
   /**
-   * Renews the lease now, for the ttl of the lock.
+   * Renews the lock now, for its ttl.
    * @throws LockLostError if the lock is lost; LockUnavailableError if the store didn't answer.
    */
   abstract renew(): Promise<void>;
 
   /**
-   * Remembers that the work named by the option `once` is done, so that it doesn't run again. Call it before the
-   * release. `withLock` and `@WithLock` do it for you.
+   * Saves the completion marker for the `once` name. Later calls are skipped for as long as the store has that marker.
+   * Call it before the release. `withLock` and `@WithLock` do it for you.
    * @throws LockLostError if the lock is lost; LockUnavailableError if the store didn't answer. Then the work may run
    *   again. LockOptionsError if the lock was acquired without `once`.
    */

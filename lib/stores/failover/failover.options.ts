@@ -7,8 +7,8 @@ import type { FailoverStateChange } from '../lock-store.js';
 export interface FailoverOptions {
   /**
    * What happens to locks on Redis while PostgreSQL is unreachable. 'strict' (default): Redis grants and renews none
-   * once `lease` is over, so a key never has two holders. 'available': Redis continues, and a key can have two holders
-   * if other instances switch to PostgreSQL.
+   * once `lease` is over, so this outage gives no key a second holder. 'available': Redis continues, and a key can have
+   * two holders if other instances switch to PostgreSQL.
    */
   readonly policy?: 'strict' | 'available';
   /**
