@@ -95,8 +95,8 @@ describe('A message that arrives while its server closes', () => {
   });
 });
 
-describe('The server stays open for a message', () => {
-  it('until a handler that has returned acknowledges it', async () => {
+describe('A message', () => {
+  it('keeps the server open until a handler that has returned acknowledges it', async () => {
     const acknowledgment = new RecordingAcknowledgment();
     const { handle, keepsServerOpen } = setUp({ acknowledgment });
     await handle(() => undefined);
@@ -106,7 +106,7 @@ describe('The server stays open for a message', () => {
     expect(keepsServerOpen()).toBe(false);
   });
 
-  it('until its answer has been sent', async () => {
+  it('keeps the server open until its answer has been sent', async () => {
     let onAnswered!: () => void;
     const { handle, keepsServerOpen } = setUp({ answered: new Promise((resolve) => (onAnswered = resolve)) }, true);
     await handle(() => 'an answer');
@@ -116,20 +116,20 @@ describe('The server stays open for a message', () => {
     expect(keepsServerOpen()).toBe(false);
   });
 
-  it('no longer if its handler has failed', async () => {
+  it('lets the server close if its handler has failed', async () => {
     const acknowledgment = new RecordingAcknowledgment();
     const { handle, keepsServerOpen } = setUp({ acknowledgment });
     await handle(fail);
     expect([keepsServerOpen(), acknowledgment.outcomes]).toEqual([false, []]);
   });
 
-  it('no longer if nobody subscribes to its result', async () => {
+  it('lets the server close if nobody subscribes to its result', async () => {
     const { handle, keepsServerOpen } = setUp({ acknowledgment: new RecordingAcknowledgment() }, true);
     await handle(() => NEVER);
     expect(keepsServerOpen()).toBe(false);
   });
 
-  it('until the subscription to its result ends', async () => {
+  it('keeps the server open until the subscription to its result ends', async () => {
     const { delivery, keepsServerOpen } = setUp({}, true);
     delivery.usesLock();
     const subscription = ((await delivery.run(() => NEVER)) as Observable<never>).subscribe();
