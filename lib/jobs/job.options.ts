@@ -21,8 +21,9 @@ export interface JobOptions {
    */
   readonly onBusy?: 'throw' | 'skip' | 'rerun' | 'postpone';
   /**
-   * Whether only one instance runs the method for each scheduled time of its job, whatever the clocks of the instances
-   * say. A run that throws counts, too. Calls that the scheduler didn't make are not affected. Default: true for methods
+   * Whether only one instance runs the method for each scheduled time of its job, as long as the store keeps its data.
+   * The clocks of the instances may differ by half of the time between two runs, and by at most 12 hours.
+   * A run that throws counts, too. Calls that the scheduler didn't make are not affected. Default: true for methods
    * with `@Cron`. If a scheduled job has no lock of its own, set it to true for a method that the job calls once for each
    * key. With false, each instance runs the method whenever the key is free at the scheduled time.
    */

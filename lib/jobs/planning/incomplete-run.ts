@@ -35,6 +35,8 @@ export interface IncompleteRun {
   readonly scheduledAt: Date;
   /**
    * With `times: 'all'`: set if this stands for several successive runs that were given up, from `scheduledAt` on.
+   * Successive runs that have not started share one entry, and so do six or more successive runs that have failed or
+   * were interrupted. The latest run always has its own entry.
    * `retryJob()` starts the first of them, and `resolveJob()` resolves all of them.
    */
   readonly range?: {
@@ -42,9 +44,13 @@ export interface IncompleteRun {
     readonly last: Date;
     /** The number of runs. After a part of the range was resolved, it is missing until an instance has checked the job. */
     readonly count?: number;
-    /** There were too many runs to count, so `count` is a lower limit. */
+    /** `count` has stopped at about 1,000 runs, so it is a lower limit. */
     readonly hasMore?: true;
-    /** There were too many runs to keep apart, so completed runs lie between them. Only `resolveJob()` ends the report. */
+    /**
+     * Beyond 50 entries, the oldest ones are joined into this range, which therefore also contains completed runs. Look
+     * in your log or your data for the runs that are not done, and retry each of them without `ifIncomplete`. Then call
+     * `resolveJob()`, because nothing else ends the report.
+     */
     readonly includesCompleted?: true;
   };
   /** As in `JobRun` and `MissedTimes`. */

@@ -18,7 +18,7 @@ import { adviseOnTimes, commandFor } from './advised-commands.js';
 
 type NamedJob = Pick<WatchedJob, 'name' | 'record'>;
 
-const NEEDS_INSTANCE = 'an instance that has the job and nestjs-fenced-lock 0.9.0 or later';
+const NEEDS_INSTANCE = 'a running instance with the job in its code';
 
 export function describeSeriesEnd(
   { name, record }: NamedJob,

@@ -21,7 +21,8 @@ const ELECTION = Symbol.for('nestjs-fenced-lock: leader election');
 
 /**
  * Makes one instance of the application the leader, which runs `onLeadershipAcquired(lock)` of the class. When it stops,
- * crashes or loses its connection, another instance becomes the leader.
+ * crashes or loses its connection, another instance becomes the leader. A former leader can still be running, for
+ * example after a freeze, so protect important data with a guarded write.
  *
  * ```ts
  * @Injectable()

@@ -12,6 +12,7 @@ type LockParameterDecorator = (target: object, name: string | symbol | undefined
 /**
  * Passes the fencing token of the lock to a parameter of a `@WithLock` method. Each holder of a key gets a higher
  * number than all earlier holders. It has up to 16 digits, so store it in a `bigint` column, not in an `integer` one.
+ * After the store has lost its data, tokens rise only if the clocks are correct.
  *
  * Pass it to a system that refuses lower tokens itself, or to `fencedTransaction` as `{ resource, token }`. If the
  * resource is the key of the lock, `@CurrentLock()` is shorter.

@@ -11,6 +11,9 @@ export interface WithLockDecoratorOptions extends Omit<WithLockOptions, 'signal'
    * The name of the work under this key: a template such as `'{0.id}'`, or a function that gets the arguments of the
    * call, and the instance as `this`. Work that is done doesn't run again: the method doesn't run, and the call resolves
    * with undefined. Work that threw, or whose lock was lost, is not done. Default: the work always runs.
+   *
+   * Two methods with the same key and name share their completion marker. The work can still run twice, for example
+   * after a crash just before that marker is saved, or if the store loses its data. docs/run-once.md lists the cases.
    */
   readonly once?: string | ((this: any, ...args: any[]) => string);
   /**
