@@ -13,7 +13,7 @@ import {
 
 /**
  * The *current* schedule of a job is the one that an instance has confirmed last. The one *in charge* has had the last
- * run, or before the first run, was registered first. docs/design/architecture.md has the diagram.
+ * run, or before the first run, was registered first. docs/design/job-record.md has the diagram.
  * - `established`: current and in charge.
  * - `new`: current, while another one is in charge. It can belong to a deployment or to a canary.
  * - `challenged`: in charge, while another one is current. Its return is a rollback.

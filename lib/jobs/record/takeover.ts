@@ -3,7 +3,7 @@ import { findPredecessor, findSchedule, standingOf } from './schedule-states.js'
 
 /**
  * What it means that an instance comes with its schedule. `takenOver` has one case for each situation, and
- * docs/design/architecture.md has the table of their effects.
+ * docs/design/job-record.md has the table of their effects.
  * - `first deployment`: the record has no schedule.
  * - `same schedule`: it is the current one already.
  * - `new schedule`: the record does not have it, or has lost it.
