@@ -11,6 +11,7 @@ const documents = [
   'CONTRIBUTING.md',
   'SECURITY.md',
   'sample/README.md',
+  'test/README.md',
   ...pages.map((name) => `docs/${name}`),
 ];
 /** The first steps of the README use a project that `nest new` generates, which has these scripts. */
