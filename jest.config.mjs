@@ -1,6 +1,6 @@
 import { availableParallelism } from 'node:os';
 import { removeConnectionVariables } from './scripts/shell-variables.mjs';
-import { swcOptions } from './test/support/swc-options.mjs';
+import { swcOptions } from './test/support/processes/swc-options.mjs';
 import { allIfThorough, INSTRUMENT_TESTS, IS_THOROUGH } from './test/support/thorough.mjs';
 
 // Workers and servers inherit these variables, so no test depends on the time zone or the locale of the machine.
@@ -147,7 +147,7 @@ export default {
       ...allIfThorough(['binding', 'transparent', 'marking']).map((INSTRUMENT) =>
         project(`instrument-${INSTRUMENT}`, [IS_THOROUGH ? NEST : `integration/nest/{${INSTRUMENT_TESTS.join()}}`], {
           testEnvironmentOptions: { env: { INSTRUMENT } },
-          setupFiles: ['./test/support/instrumented-nest.ts'],
+          setupFiles: ['./test/support/locks/instrumented-nest.ts'],
         }),
       ),
       project('least-user', allIfThorough(LEAST_USER), { testEnvironmentOptions: { env: { LOCKS_USER: 'least' } } }),

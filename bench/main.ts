@@ -12,12 +12,12 @@
  * without a network.
  */
 import { parseArgs } from 'node:util';
-import { ChildProcess } from '../test/support/child-process.js';
-import { startEtcd, stopEtcd } from '../test/support/etcd-server.js';
-import { KubernetesServer } from '../test/support/kubernetes-server.js';
-import { PostgresServer } from '../test/support/postgres-server.js';
-import { startRedisNodes, stopAll } from '../test/support/redis-server.js';
-import { startZooKeeper, stopZooKeeper } from '../test/support/zookeeper-server.js';
+import { ChildProcess } from '../test/support/processes/child-process.js';
+import { startEtcd, stopEtcd } from '../test/support/servers/etcd-server.js';
+import { KubernetesServer } from '../test/support/servers/kubernetes-server.js';
+import { PostgresServer } from '../test/support/servers/postgres-server.js';
+import { startRedisNodes, stopAll } from '../test/support/servers/redis-server.js';
+import { startZooKeeper, stopZooKeeper } from '../test/support/servers/zookeeper-server.js';
 import { compareWithBuild } from './comparison/compare.js';
 import { LOADS, STORES } from './comparison/loads.js';
 import { installPeers } from './contenders/peers.js';

@@ -1,4 +1,4 @@
-import { TcpProxy } from '../test/support/tcp-proxy.js';
+import { TcpProxy } from '../test/support/proxies/tcp-proxy.js';
 
 /** Starts a proxy that delays the replies of a local server. Returns it with the URL that leads through it. */
 export async function behindDelay(

@@ -1,4 +1,4 @@
-import { ChildProcess } from '../test/support/child-process.js';
+import { ChildProcess } from '../test/support/processes/child-process.js';
 import type { ClientOptions, Contender, LockClient } from './contenders/contender.js';
 import type { Sample, Workload } from './measure.js';
 import type { Role } from './table.js';

@@ -1,7 +1,7 @@
 /** A process of a WorkerGroup. Opens contenders and runs tasks with them. Argument: WorkerSettings as JSON. */
 import 'reflect-metadata';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { machineTime } from '../test/support/machine-time.js';
+import { machineTime } from '../test/support/processes/machine-time.js';
 import { findContender } from './contenders.js';
 import { lockNewKeys, lockSameKeys, openChecked, runContenders, type LockClient } from './contenders/contender.js';
 import { sampler, type Sample, type Sampler } from './measure.js';

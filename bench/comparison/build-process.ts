@@ -5,7 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 import type { DistributedLockModuleOptions, LockManager } from 'nestjs-fenced-lock';
 import pg from 'pg';
-import type { TcpProxy } from '../../test/support/tcp-proxy.js';
+import type { TcpProxy } from '../../test/support/proxies/tcp-proxy.js';
 import { redisOptions, startApplication, type Build } from '../contenders/fenced-lock.js';
 import { behindDelay } from '../network.js';
 import { DueJobs } from './due-jobs.js';

@@ -1,6 +1,6 @@
-import { ChildProcess } from '../../test/support/child-process.js';
-import { PostgresServer } from '../../test/support/postgres-server.js';
-import { startRedisNodes } from '../../test/support/redis-server.js';
+import { ChildProcess } from '../../test/support/processes/child-process.js';
+import { PostgresServer } from '../../test/support/servers/postgres-server.js';
+import { startRedisNodes } from '../../test/support/servers/redis-server.js';
 import { withOtherBuild } from '../other-build.js';
 import { scaleRounds, type Scale } from '../scenario.js';
 import type { Row, Table } from '../table.js';

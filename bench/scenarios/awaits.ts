@@ -1,8 +1,8 @@
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { installFromCondaForge } from '../../scripts/conda-forge.mjs';
-import { nodeArguments } from '../../test/support/child-process.js';
-import { ManagedProcess } from '../../test/support/managed-process.js';
+import { nodeArguments } from '../../test/support/processes/child-process.js';
+import { ManagedProcess } from '../../test/support/processes/managed-process.js';
 import { median } from '../measure.js';
 import { scaleOperations, scaleRounds, type ScenarioSettings } from '../scenario.js';
 import type { Row, Table } from '../table.js';

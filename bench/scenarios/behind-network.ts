@@ -1,4 +1,4 @@
-import type { TcpProxy } from '../../test/support/tcp-proxy.js';
+import type { TcpProxy } from '../../test/support/proxies/tcp-proxy.js';
 import { ON_POSTGRES, POLLING_CONTENDERS } from '../contenders.js';
 import type { Contender } from '../contenders/contender.js';
 import { behindDelay } from '../network.js';

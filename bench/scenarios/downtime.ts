@@ -1,6 +1,6 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
-import { nodeArguments } from '../../test/support/child-process.js';
+import { nodeArguments } from '../../test/support/processes/child-process.js';
 import { withOtherBuild } from '../other-build.js';
 import type { ScenarioSettings } from '../scenario.js';
 import type { Column, Row, Table } from '../table.js';

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { machineTime } from '../../test/support/machine-time.js';
+import { machineTime } from '../../test/support/processes/machine-time.js';
 import { HANDOFF_CONTENDERS } from '../contenders.js';
 import type { ClientOptions, Contender } from '../contenders/contender.js';
 import { median } from '../measure.js';

@@ -4,7 +4,7 @@ import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { Redis } from 'ioredis';
 import { mock } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
-import { RedisServer } from '../../test/support/redis-server.js';
+import { RedisServer } from '../../test/support/servers/redis-server.js';
 import type { Build } from '../contenders/fenced-lock.js';
 import { scaleOperations, type ScenarioSettings } from '../scenario.js';
 import type { Row, Table } from '../table.js';

@@ -1,5 +1,5 @@
-import { ChildProcess } from '../../test/support/child-process.js';
-import { startRedisNodes, stopAll } from '../../test/support/redis-server.js';
+import { ChildProcess } from '../../test/support/processes/child-process.js';
+import { startRedisNodes, stopAll } from '../../test/support/servers/redis-server.js';
 import { runContenders, type Contender } from '../contenders/contender.js';
 import { acquireClient, startApplication } from '../contenders/fenced-lock.js';
 import { MAIN_PEERS } from '../contenders/peers.js';

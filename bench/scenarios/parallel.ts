@@ -1,6 +1,6 @@
 import { Redis } from 'ioredis';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { TcpProxy } from '../../test/support/tcp-proxy.js';
+import { TcpProxy } from '../../test/support/proxies/tcp-proxy.js';
 import { postgres, redisOptions, startApplication, type Application } from '../contenders/fenced-lock.js';
 import { scaleOperations, type ScenarioSettings } from '../scenario.js';
 import type { Row, Table } from '../table.js';

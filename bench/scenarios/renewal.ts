@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
-import { ChildProcess } from '../../test/support/child-process.js';
-import { RedisServer } from '../../test/support/redis-server.js';
+import { ChildProcess } from '../../test/support/processes/child-process.js';
+import { RedisServer } from '../../test/support/servers/redis-server.js';
 import { runContenders } from '../contenders/contender.js';
 import { scaleContenders, scaleOperations, type ScenarioSettings } from '../scenario.js';
 import type { Role, Row, Table } from '../table.js';

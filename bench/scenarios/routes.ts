@@ -1,5 +1,5 @@
 import { Agent, get } from 'node:http';
-import { ChildProcess } from '../../test/support/child-process.js';
+import { ChildProcess } from '../../test/support/processes/child-process.js';
 import { median } from '../measure.js';
 import { scaleOperations, scaleRounds, type ScenarioSettings } from '../scenario.js';
 import type { Row, Table } from '../table.js';

@@ -5,7 +5,7 @@ import { Test } from '@nestjs/testing';
 import type { DoneCallback, Job, Queue } from 'bull';
 import { DistributedLockModule, FencingToken, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
 import { PHRASES } from '../support/phrases.js';
-import { RedisServer } from '../support/redis-server.js';
+import { RedisServer } from '../support/servers/redis-server.js';
 
 @Processor('bills')
 class Bills {

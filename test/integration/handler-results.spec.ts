@@ -18,7 +18,7 @@ import { DistributedLockModule, LockManager, MemoryStore, WithLock } from 'nestj
 import { once } from 'node:events';
 import { request, type IncomingMessage } from 'node:http';
 import { firstValueFrom, from, mergeMap, Observable, race, tap, throwError } from 'rxjs';
-import { freePort } from '../support/free-port.js';
+import { freePort } from '../support/servers/free-port.js';
 import { onTestFinished } from '../support/on-test-finished.js';
 import { deferred, type Deferred } from './nest/deferred.js';
 

@@ -71,7 +71,7 @@ it.each([
     const url = (path: string): string => new URL(path, import.meta.url).href;
     const source = url('../../lib/nest/internals/watch-mode.ts');
     writeFileSync(join(folder, 'main.mjs'), `console.log((await import('${source}')).isStartedInWatchMode());`);
-    const command = `"${process.execPath}" --import "${url('../support/ts-loader.mjs')}" "${join(folder, 'main.mjs')}"; true`;
+    const command = `"${process.execPath}" --import "${url('../support/processes/ts-loader.mjs')}" "${join(folder, 'main.mjs')}"; true`;
     const cli = `require('node:child_process').spawn(${JSON.stringify(command)}, { shell: true, stdio: 'inherit' });`;
     writeFileSync(join(folder, 'nest.js'), cli);
     const { stdout } = await promisify(execFile)(process.execPath, [join(folder, 'nest.js'), ...args]);

@@ -4,10 +4,10 @@ import { createServer, get } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import type { Locator, Page } from 'playwright-core';
 import type { DemoState } from '../../sample/demo/protocol.js';
-import { TestBrowser, type Faults } from '../support/browser.js';
-import { startTypeScript } from '../support/child-process.js';
+import { TestBrowser, type Faults } from '../support/servers/browser.js';
+import { startTypeScript } from '../support/processes/child-process.js';
 import { eventually } from '../support/eventually.js';
-import type { ManagedProcess } from '../support/managed-process.js';
+import type { ManagedProcess } from '../support/processes/managed-process.js';
 import { onTestFinished } from '../support/on-test-finished.js';
 import { contrastFaults } from './dashboard/contrast.js';
 

@@ -7,10 +7,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { PHRASES } from '../support/phrases.js';
 import type { DemoState } from '../../sample/demo/protocol.js';
 import { eventually } from '../support/eventually.js';
-import type { Exit, ManagedProcess } from '../support/managed-process.js';
-import { PostgresServer } from '../support/postgres-server.js';
-import { RedisServer } from '../support/redis-server.js';
-import { startTypeScript } from '../support/child-process.js';
+import type { Exit, ManagedProcess } from '../support/processes/managed-process.js';
+import { PostgresServer } from '../support/servers/postgres-server.js';
+import { RedisServer } from '../support/servers/redis-server.js';
+import { startTypeScript } from '../support/processes/child-process.js';
 import { IS_THOROUGH } from '../support/thorough.mjs';
 
 /** How long a test waits for a line of the demo. */

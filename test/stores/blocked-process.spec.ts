@@ -13,7 +13,7 @@ import { connectRedis } from '../../lib/stores/redis/connect-redis.js';
 import type { RedisClient } from '../../lib/stores/redis/redis-client.js';
 import { connectZooKeeper } from '../../lib/stores/zookeeper/index.js';
 import { ManualRuntime } from '../../lib/testing/manual-runtime.js';
-import { fakeIoredis } from '../support/fake-ioredis.js';
+import { fakeIoredis } from '../support/clients/fake-ioredis.js';
 import { onTestFinished } from '../support/on-test-finished.js';
 
 const CONTEXT = { ttlMs: 30_000, log: () => undefined };

@@ -4,8 +4,8 @@ import type { LockStore } from '../../lib/stores/lock-store.js';
 import { connectPostgres } from '../../lib/stores/postgres/index.js';
 import { connectRedis } from '../../lib/stores/redis/connect-redis.js';
 import { PHRASES } from '../support/phrases.js';
-import { PostgresServer } from '../support/postgres-server.js';
-import { RedisServer } from '../support/redis-server.js';
+import { PostgresServer } from '../support/servers/postgres-server.js';
+import { RedisServer } from '../support/servers/redis-server.js';
 
 const TTL_MS = 30_000;
 const LATE_MS = 300_000;

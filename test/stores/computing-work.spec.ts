@@ -2,10 +2,10 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { randomUUID } from 'node:crypto';
 import type { Lock } from '../../lib/locks/lock.js';
 import { LockManager } from '../../lib/manager/lock-manager.js';
-import { blockEventLoop } from '../support/block-event-loop.js';
+import { blockEventLoop } from '../support/processes/block-event-loop.js';
 import { onTestFinished } from '../support/on-test-finished.js';
-import { PostgresServer } from '../support/postgres-server.js';
-import { RedisServer } from '../support/redis-server.js';
+import { PostgresServer } from '../support/servers/postgres-server.js';
+import { RedisServer } from '../support/servers/redis-server.js';
 import { openStore } from './fixtures/open-store.js';
 
 let redis: RedisServer;

@@ -7,8 +7,8 @@ import type { AuthorityChange, Lease, LockStore, Place, StoreObserver } from '..
 import { toFailoverSettings } from '../../lib/stores/failover/failover.options.js';
 import { connectPostgres } from '../../lib/stores/postgres/index.js';
 import { defineStoreContract, FaultyStore, ManualRuntime } from '../../lib/testing/index.js';
-import { PostgresServer } from '../support/postgres-server.js';
-import { RedisServer } from '../support/redis-server.js';
+import { PostgresServer } from '../support/servers/postgres-server.js';
+import { RedisServer } from '../support/servers/redis-server.js';
 import { onTestFinished } from '../support/on-test-finished.js';
 
 const CHANGE: AuthorityChange = { from: 'REDIS', to: 'DRAINING', epoch: 2, reason: 'Redis is down' };

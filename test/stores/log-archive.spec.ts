@@ -6,8 +6,8 @@ import { LogTable } from '../../lib/stores/postgres/log-table.js';
 import { connectRedis } from '../../lib/stores/redis/connect-redis.js';
 import { PAGE_BYTES } from '../../lib/stores/support/shared-logs.js';
 import { eventually } from '../support/eventually.js';
-import { PostgresServer } from '../support/postgres-server.js';
-import { RedisServer } from '../support/redis-server.js';
+import { PostgresServer } from '../support/servers/postgres-server.js';
+import { RedisServer } from '../support/servers/redis-server.js';
 
 const HOUR_MS = 3_600_000;
 const entryAt = (time: number): string => `${String(time).padStart(15, '0')}{"text":"ü\\"${time}"}`;

@@ -4,11 +4,11 @@ import { Test } from '@nestjs/testing';
 import { LockBusyError, LockOptionsError, MemoryStore, type LockStore } from 'nestjs-fenced-lock';
 import { NestjsLocksStore, NestjsLocksStoreModule } from 'nestjs-fenced-lock/nestjs-locks';
 import { systemRuntime } from '../../lib/common/runtime.js';
-import { withMethods } from '../support/manual-locks.js';
+import { withMethods } from '../support/locks/manual-locks.js';
 import { eventually } from '../support/eventually.js';
-import { on } from '../support/on-redis.js';
-import { RedisFixture, urls } from '../support/redis-fixture.js';
-import type { RedisServer } from '../support/redis-server.js';
+import { on } from '../support/clients/on-redis.js';
+import { RedisFixture, urls } from '../support/servers/redis-fixture.js';
+import type { RedisServer } from '../support/servers/redis-server.js';
 
 const TTL_MS = 60_000;
 

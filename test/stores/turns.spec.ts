@@ -7,8 +7,8 @@ import { connectRedis } from '../../lib/stores/redis/connect-redis.js';
 import type { TurnTakingStore } from '../../lib/stores/support/turn-taking.js';
 import { eventually } from '../support/eventually.js';
 import { onTestFinished } from '../support/on-test-finished.js';
-import { PostgresServer } from '../support/postgres-server.js';
-import { startRedisNodes, stopAll, type RedisServer } from '../support/redis-server.js';
+import { PostgresServer } from '../support/servers/postgres-server.js';
+import { startRedisNodes, stopAll, type RedisServer } from '../support/servers/redis-server.js';
 
 const TTL_MS = 30_000;
 const context = { ttlMs: TTL_MS, log: () => undefined };

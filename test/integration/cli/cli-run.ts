@@ -1,5 +1,5 @@
-import type { Exit, ManagedProcess } from '../../support/managed-process.js';
-import { startTypeScript } from '../../support/child-process.js';
+import type { Exit, ManagedProcess } from '../../support/processes/managed-process.js';
+import { startTypeScript } from '../../support/processes/child-process.js';
 
 /** Runs the command line in its own process. */
 export class CliRun {

@@ -1,5 +1,5 @@
 import type { BrowserContextOptions, Locator, Page } from 'playwright-core';
-import type { Faults, TestBrowser } from '../../support/browser.js';
+import type { Faults, TestBrowser } from '../../support/servers/browser.js';
 import { eventually } from '../../support/eventually.js';
 
 /** The dashboard in a browser. Finds elements by their visible text where possible. */

@@ -8,7 +8,7 @@ import { NestFactory } from '@nestjs/core';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { DistributedLockModule, MemoryStore, WithLock } from 'nestjs-fenced-lock';
 import { LockDashboardModule } from 'nestjs-fenced-lock/dashboard';
-import { TestBrowser } from '../../support/browser.js';
+import { TestBrowser } from '../../support/servers/browser.js';
 import { DashboardPage } from './dashboard-page.js';
 
 const HOUR_MS = 3_600_000;

@@ -2,9 +2,9 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import type { Locator } from 'playwright-core';
 import { LockManager } from '../../../lib/manager/lock-manager.js';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
-import { TestBrowser } from '../../support/browser.js';
-import { historyOf } from '../../support/job-history.js';
-import { RedisServer, stopAll } from '../../support/redis-server.js';
+import { TestBrowser } from '../../support/servers/browser.js';
+import { historyOf } from '../../support/locks/job-history.js';
+import { RedisServer, stopAll } from '../../support/servers/redis-server.js';
 import { DashboardPage } from './dashboard-page.js';
 import { PodProcess } from './pod-process.js';
 

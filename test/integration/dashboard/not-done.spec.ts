@@ -4,7 +4,7 @@ import { NestFactory } from '@nestjs/core';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { DistributedLockModule, LockManager, MemoryStore, ScheduledTime, WithLock } from 'nestjs-fenced-lock';
 import { LockDashboardModule } from 'nestjs-fenced-lock/dashboard';
-import { TestBrowser } from '../../support/browser.js';
+import { TestBrowser } from '../../support/servers/browser.js';
 import { eventually } from '../../support/eventually.js';
 import { contrastFaults } from './contrast.js';
 import { DashboardPage } from './dashboard-page.js';

@@ -7,7 +7,7 @@ import { ExpressAdapter } from '@nestjs/platform-express';
 import { Test } from '@nestjs/testing';
 import { DistributedLockModule, MemoryStore } from 'nestjs-fenced-lock';
 import { LockDashboardModule } from 'nestjs-fenced-lock/dashboard';
-import { TestBrowser } from '../../support/browser.js';
+import { TestBrowser } from '../../support/servers/browser.js';
 
 let app: INestApplication;
 let browser: TestBrowser;

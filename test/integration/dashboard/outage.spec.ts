@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
-import { TestBrowser } from '../../support/browser.js';
-import { freePort } from '../../support/free-port.js';
-import { startRedisNodes, stopAll, type RedisServer } from '../../support/redis-server.js';
+import { TestBrowser } from '../../support/servers/browser.js';
+import { freePort } from '../../support/servers/free-port.js';
+import { startRedisNodes, stopAll, type RedisServer } from '../../support/servers/redis-server.js';
 import { DashboardPage } from './dashboard-page.js';
 import { PodProcess } from './pod-process.js';
 

@@ -1,5 +1,5 @@
 import type { LockOptions } from 'nestjs-fenced-lock';
-import { ChildProcess } from '../../support/child-process.js';
+import { ChildProcess } from '../../support/processes/child-process.js';
 
 export type PodOrder =
   | ({ readonly do: 'hold'; readonly key: string } & Pick<

@@ -2,7 +2,7 @@ import type { LockManager } from 'nestjs-fenced-lock';
 import { measured } from '../../../lib/jobs/record/run-durations.js';
 import type { JobEventType } from '../../../lib/jobs/storage/job-events.js';
 import { JobRecords } from '../../../lib/jobs/storage/job-records.js';
-import { historyOf } from '../../support/job-history.js';
+import { historyOf } from '../../support/locks/job-history.js';
 
 const MINUTE_MS = 60_000;
 const PODS = ['billing-7c9f8d5b6-x2x9k', 'billing-7c9f8d5b6-qq7wn', 'billing-7c9f8d5b6-m4t2p'];

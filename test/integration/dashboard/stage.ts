@@ -1,6 +1,6 @@
 import type { BrowserContextOptions } from 'playwright-core';
-import { TestBrowser } from '../../support/browser.js';
-import { RedisServer, stopAll } from '../../support/redis-server.js';
+import { TestBrowser } from '../../support/servers/browser.js';
+import { RedisServer, stopAll } from '../../support/servers/redis-server.js';
 import { DashboardPage } from './dashboard-page.js';
 import { PodProcess } from './pod-process.js';
 

@@ -3,7 +3,7 @@ import { Cron } from '@nestjs/schedule';
 import { ScheduledTime, WithLock } from 'nestjs-fenced-lock';
 import { jobs } from '../../../lib/cli/job-commands.js';
 import { parseArguments } from '../../../lib/cli/usage.js';
-import { jobClass, pass, setUpApplications, UTC } from '../../support/job-application.js';
+import { jobClass, pass, setUpApplications, UTC } from '../../support/locks/job-application.js';
 import { codeBlocks } from './markdown.js';
 import { Snippets } from './snippets.js';
 

@@ -7,7 +7,7 @@ import { toFailoverSettings } from '../../../lib/stores/failover/failover.option
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
 import { PostgresLab } from '../../stores/postgres/postgres-lab.js';
 import { eventually } from '../../support/eventually.js';
-import { RedisServer } from '../../support/redis-server.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
 import { CliRun } from '../cli/cli-run.js';
 import { cleanup } from './cleanup.js';
 import { codeBlocks } from './markdown.js';

@@ -2,7 +2,7 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { hostname } from 'node:os';
 import { HttpException, Logger, type ArgumentsHost, type Type } from '@nestjs/common';
 import * as api from 'nestjs-fenced-lock';
-import { lockLostError } from '../../support/lock-lost-error.js';
+import { lockLostError } from '../../support/locks/lock-lost-error.js';
 import { tables } from './markdown.js';
 import { Snippets } from './snippets.js';
 

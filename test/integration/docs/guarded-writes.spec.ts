@@ -2,7 +2,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/glo
 import { Redis } from 'ioredis';
 import { claimFence, fencingSchemaSql, StaleTokenError, type FencingLock } from 'nestjs-fenced-lock';
 import { PostgresFixture } from '../../stores/fencing/postgres-fixture.js';
-import { RedisServer } from '../../support/redis-server.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
 import { cleanup } from './cleanup.js';
 import { codeBlocks } from './markdown.js';
 import { addsForLatestHolder, type Addition } from './scenarios/guarded-write.js';

@@ -11,7 +11,7 @@ import { codeBlocks, tables } from './markdown.js';
 import { Snippets } from './snippets.js';
 import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
-import { PostgresServer } from '../../support/postgres-server.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { deferred } from '../nest/deferred.js';
 
 const snippets = new Snippets('docs/leader-election.md');

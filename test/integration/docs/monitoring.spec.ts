@@ -10,9 +10,9 @@ import { DataPointType, MeterProvider, type MetricData } from '@opentelemetry/sd
 import { parser } from '@prometheus-io/lezer-promql';
 import { DistributedLockModule, LeaderElection, WithLock } from 'nestjs-fenced-lock';
 import { eventually } from '../../support/eventually.js';
-import { freePort } from '../../support/free-port.js';
+import { freePort } from '../../support/servers/free-port.js';
 import { PHRASES } from '../../support/phrases.js';
-import { RedisServer } from '../../support/redis-server.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
 import { root } from './root.js';
 
 const read = (name: string): string => readFileSync(join(root, 'docs/monitoring', name), 'utf8');

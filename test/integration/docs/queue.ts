@@ -1,6 +1,6 @@
 import { BullModule } from '@nestjs/bullmq';
 import { QueueEvents } from 'bullmq';
-import { RedisServer } from '../../support/redis-server.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
 import type { cleanup } from './cleanup.js';
 
 /** Starts a Redis for a BullMQ queue. Returns it with the events of the queue, and the imports of a module that uses it. */

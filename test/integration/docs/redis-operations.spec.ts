@@ -3,7 +3,7 @@ import { NestFactory } from '@nestjs/core';
 import { DistributedLockModule, LockManager, type Lock } from 'nestjs-fenced-lock';
 import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
-import { startRedisNodes, stopAll, type RedisServer } from '../../support/redis-server.js';
+import { startRedisNodes, stopAll, type RedisServer } from '../../support/servers/redis-server.js';
 import { allIfThorough } from '../../support/thorough.mjs';
 import { CliRun } from '../cli/cli-run.js';
 import { Snippets } from './snippets.js';

@@ -3,10 +3,10 @@ import { NestFactory } from '@nestjs/core';
 import { DistributedLockModule, LockManager, type DistributedLockModuleOptions } from 'nestjs-fenced-lock';
 import { postgres } from 'nestjs-fenced-lock/postgres';
 import { eventually } from '../../support/eventually.js';
-import { on } from '../../support/on-redis.js';
+import { on } from '../../support/clients/on-redis.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
-import { PostgresServer } from '../../support/postgres-server.js';
-import { RedisServer, type RedisServerOptions } from '../../support/redis-server.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
+import { RedisServer, type RedisServerOptions } from '../../support/servers/redis-server.js';
 
 /** No lock expires or is renewed on its own during a test, however slow the machine is. */
 const TTL = '10m';

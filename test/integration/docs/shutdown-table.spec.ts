@@ -6,7 +6,7 @@ import { CurrentLock, DistributedLockModule, LockManager, WithLock, type Lock } 
 import { readFileSync } from 'node:fs';
 import { get } from 'node:http';
 import { runQueueJob } from '../../../lib/nest/calls/queue-jobs.js';
-import { jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../support/job-application.js';
+import { jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../support/locks/job-application.js';
 import { tables } from './markdown.js';
 
 const world = setUpApplications();

@@ -14,8 +14,8 @@ import {
 import { ManualRuntime, withLocks } from 'nestjs-fenced-lock/testing';
 import { DEFAULT_TIMEOUT_MS } from '../../../lib/nest/lifecycle/application-shutdown.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
-import { RedisServer } from '../../support/redis-server.js';
-import { jobClass, pass, setUpApplications, sleep } from '../../support/job-application.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
+import { jobClass, pass, setUpApplications, sleep } from '../../support/locks/job-application.js';
 import { codeBlocks } from './markdown.js';
 import { diffWith, linesAfter } from './page-diffs.js';
 import { Snippets } from './snippets.js';

@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { basename, join } from 'node:path';
-import { toJest } from '../../support/test-dialects.js';
+import { toJest } from '../../support/jest/test-dialects.js';
 import { root } from './root.js';
 import { codeBlocks, type CodeBlock } from './markdown.js';
 import { applyChanges, diffWith } from './page-diffs.js';

@@ -4,7 +4,7 @@ import { LockSignal, ScheduledTime, WithLock, type WithLockDecoratorOptions } fr
 import { jobs } from '../../../lib/cli/job-commands.js';
 import { release } from '../../../lib/cli/lock-commands.js';
 import { parseArguments } from '../../../lib/cli/usage.js';
-import { DUE, jobClass, pass, setUpApplications, sleep, UTC } from '../../support/job-application.js';
+import { DUE, jobClass, pass, setUpApplications, sleep, UTC } from '../../support/locks/job-application.js';
 import { codeBlocks } from './markdown.js';
 import { Snippets } from './snippets.js';
 

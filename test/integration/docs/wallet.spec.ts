@@ -4,11 +4,11 @@ import { createHmac } from 'node:crypto';
 import { writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { PostgresFixture } from '../../stores/fencing/postgres-fixture.js';
-import { ChildProcess } from '../../support/child-process.js';
+import { ChildProcess } from '../../support/processes/child-process.js';
 import { eventually } from '../../support/eventually.js';
-import { on } from '../../support/on-redis.js';
-import { lockName } from '../../support/redis-fixture.js';
-import { RedisServer } from '../../support/redis-server.js';
+import { on } from '../../support/clients/on-redis.js';
+import { lockName } from '../../support/servers/redis-fixture.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
 import { codeBlocks } from './markdown.js';
 import { Snippets } from './snippets.js';
 

@@ -5,10 +5,10 @@ import { toMs } from '../../../lib/common/duration.js';
 import { DistributedLockModule, type DistributedLockModuleOptions } from '../../../lib/index.js';
 import { connectPostgres, postgres } from '../../../lib/stores/postgres/index.js';
 import type { RedisNodeEntry } from '../../../lib/stores/redis/redis-client.js';
-import { CertificateAuthority } from '../../support/certificates.js';
-import { freePort } from '../../support/free-port.js';
-import { PostgresServer } from '../../support/postgres-server.js';
-import { RedisServer } from '../../support/redis-server.js';
+import { CertificateAuthority } from '../../support/servers/certificates.js';
+import { freePort } from '../../support/servers/free-port.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
 import { forTest, openLocks, openRedis } from './open-locks.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 

@@ -3,11 +3,11 @@ import { join } from 'node:path';
 import { connectPostgres } from '../../../lib/stores/postgres/index.js';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
 import { installFromCondaForge } from '../../../scripts/conda-forge.mjs';
-import { checkContract } from '../../support/contract-at-once.js';
-import { PostgresServer } from '../../support/postgres-server.js';
-import { RedisCluster } from '../../support/redis-cluster.js';
-import { on } from '../../support/on-redis.js';
-import { RedisServer } from '../../support/redis-server.js';
+import { checkContract } from '../../support/locks/contract-at-once.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
+import { RedisCluster } from '../../support/servers/redis-cluster.js';
+import { on } from '../../support/clients/on-redis.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
 import { forTest, openRedis, TTL_MS } from './open-locks.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 

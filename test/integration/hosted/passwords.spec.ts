@@ -9,8 +9,8 @@ import type { LockStore, StoreContext } from '../../../lib/stores/lock-store.js'
 import { connectPostgres } from '../../../lib/stores/postgres/index.js';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
 import { toZooKeeperSettings } from '../../../lib/stores/zookeeper/zookeeper.options.js';
-import { PostgresServer } from '../../support/postgres-server.js';
-import { RedisServer } from '../../support/redis-server.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
 import { IS_THOROUGH } from '../../support/thorough.mjs';
 import { CliRun } from '../cli/cli-run.js';
 import { TTL_MS } from './open-locks.js';

@@ -11,9 +11,9 @@ import {
 import { toPostgresSettings } from '../../../lib/stores/postgres/postgres.options.js';
 import { clientFactory, type PgClient } from '../../../lib/stores/postgres/session/pg-client.js';
 import { eventually } from '../../support/eventually.js';
-import { PgBouncer } from '../../support/pgbouncer-server.js';
-import { PostgresServer } from '../../support/postgres-server.js';
-import { TcpProxy } from '../../support/tcp-proxy.js';
+import { PgBouncer } from '../../support/servers/pgbouncer-server.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
+import { TcpProxy } from '../../support/proxies/tcp-proxy.js';
 import { forTest, openLocks, TTL_MS, type OpenLocks } from './open-locks.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 

@@ -9,12 +9,12 @@ import { connect } from '../../../lib/stores/redis/node/connection.js';
 import { Subscriptions } from '../../../lib/stores/redis/pubsub/subscriptions.js';
 import type { RedisClient, RedisNodeEntry } from '../../../lib/stores/redis/redis-client.js';
 import { eventually } from '../../support/eventually.js';
-import { on } from '../../support/on-redis.js';
+import { on } from '../../support/clients/on-redis.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 import { PHRASES } from '../../support/phrases.js';
-import { RedisCluster } from '../../support/redis-cluster.js';
-import { RedisServer } from '../../support/redis-server.js';
-import { TcpProxy } from '../../support/tcp-proxy.js';
+import { RedisCluster } from '../../support/servers/redis-cluster.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
+import { TcpProxy } from '../../support/proxies/tcp-proxy.js';
 import { Snippets } from '../docs/snippets.js';
 import { forTest, openRedis } from './open-locks.js';
 

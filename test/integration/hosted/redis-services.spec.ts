@@ -9,12 +9,12 @@ import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
 import { HangDetector } from '../../../lib/stores/redis/node/hang-detector.js';
 import type { RedlockStore } from '../../../lib/stores/redis/redlock.store.js';
 import { ManualRuntime } from '../../../lib/testing/manual-runtime.js';
-import { checkContract } from '../../support/contract-at-once.js';
+import { checkContract } from '../../support/locks/contract-at-once.js';
 import { eventually } from '../../support/eventually.js';
-import { RedisCluster } from '../../support/redis-cluster.js';
-import { on } from '../../support/on-redis.js';
-import { RedisServer } from '../../support/redis-server.js';
-import { TcpProxy } from '../../support/tcp-proxy.js';
+import { RedisCluster } from '../../support/servers/redis-cluster.js';
+import { on } from '../../support/clients/on-redis.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
+import { TcpProxy } from '../../support/proxies/tcp-proxy.js';
 import { forTest, openRedis, TTL_MS } from './open-locks.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 

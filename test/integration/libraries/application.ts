@@ -4,7 +4,7 @@ import { copyFile, readFile, rename, writeFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { basename, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { oncePerRun } from '../../support/once-per-run.js';
+import { oncePerRun } from '../../support/jest/once-per-run.js';
 import { root, runCommand } from '../packed-package/run-command.js';
 
 const FLAGS = ['--no-audit', '--no-fund', '--ignore-scripts', '--legacy-peer-deps'];

@@ -1,11 +1,11 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { nodeArguments } from '../../support/child-process.js';
+import { nodeArguments } from '../../support/processes/child-process.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
-import { oncePerRun } from '../../support/once-per-run.js';
+import { oncePerRun } from '../../support/jest/once-per-run.js';
 import { PHRASES } from '../../support/phrases.js';
-import { PostgresServer } from '../../support/postgres-server.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { runCommand } from '../packed-package/run-command.js';
 import { CURRENT_VERSIONS, installLibraries } from './application.js';
 import { DATABASES, type Database } from './differential/databases.js';

@@ -1,6 +1,6 @@
 import { expect, it } from '@jest/globals';
 import { readFileSync } from 'node:fs';
-import { inPlainNode } from '../../support/plain-node.js';
+import { inPlainNode } from '../../support/processes/plain-node.js';
 import { IS_THOROUGH } from '../../support/thorough.mjs';
 import { installLibraries } from './application.js';
 

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { INSTALL_LIMIT_MS } from '../../../scripts/conda-forge.mjs';
-import { inPlainNode } from '../../support/plain-node.js';
-import { PostgresServer } from '../../support/postgres-server.js';
+import { inPlainNode } from '../../support/processes/plain-node.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { allIfThorough, IS_THOROUGH } from '../../support/thorough.mjs';
 import { installLatestLibraries, installLibraries } from './application.js';
 import { checksOf } from './differential/guard-checks.js';

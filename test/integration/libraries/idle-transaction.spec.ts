@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { PostgresFixture } from '../../stores/fencing/postgres-fixture.js';
-import { inPlainNode } from '../../support/plain-node.js';
+import { inPlainNode } from '../../support/processes/plain-node.js';
 import { pages } from '../docs/pages.js';
 import { Snippets } from '../docs/snippets.js';
 import { installLibraries } from './application.js';

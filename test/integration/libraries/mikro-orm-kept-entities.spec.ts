@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { inPlainNode } from '../../support/plain-node.js';
-import { PostgresServer } from '../../support/postgres-server.js';
+import { inPlainNode } from '../../support/processes/plain-node.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { installLibraries } from './application.js';
 import { CHECKS } from './mikro-orm-kept-entities.js';
 

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { PostgresFixture } from '../../stores/fencing/postgres-fixture.js';
-import { inPlainNode } from '../../support/plain-node.js';
+import { inPlainNode } from '../../support/processes/plain-node.js';
 import { LAST_RELEASE, releaseEntry } from '../../support/releases.js';
 import { allIfThorough } from '../../support/thorough.mjs';
 import { installLibraries } from './application.js';

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { fencedTransaction } from 'nestjs-fenced-lock';
 import { PostgresFixture } from '../../stores/fencing/postgres-fixture.js';
-import { inPlainNode } from '../../support/plain-node.js';
+import { inPlainNode } from '../../support/processes/plain-node.js';
 import { Snippets } from '../docs/snippets.js';
 import { installLibraries } from './application.js';
 

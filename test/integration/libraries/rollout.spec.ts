@@ -6,7 +6,7 @@ import { Test, type TestingModule } from '@nestjs/testing';
 import { DistributedLockModule, LockManager } from 'nestjs-fenced-lock';
 import { currentTick } from '../../../lib/jobs/job.js';
 import { INSTALL_LIMIT_MS } from '../../../scripts/conda-forge.mjs';
-import { RedisServer } from '../../support/redis-server.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
 import { cleanup } from '../docs/cleanup.js';
 import { Snippets } from '../docs/snippets.js';
 import { installLibraries, type Load } from './application.js';

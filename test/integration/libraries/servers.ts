@@ -6,8 +6,8 @@ import { installFromCondaForge } from '../../../scripts/conda-forge.mjs';
 import { findMariaDb } from '../../../scripts/find-servers.mjs';
 import { ensureServers } from '../../../scripts/install-servers.mjs';
 import { eventually } from '../../support/eventually.js';
-import { freePort } from '../../support/free-port.js';
-import { ManagedProcess, removeFolder } from '../../support/managed-process.js';
+import { freePort } from '../../support/servers/free-port.js';
+import { ManagedProcess, removeFolder } from '../../support/processes/managed-process.js';
 import { runCommand } from '../packed-package/run-command.js';
 import type { Load } from './application.js';
 

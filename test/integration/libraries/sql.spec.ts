@@ -5,7 +5,7 @@ import { claimFence, fencedTransaction, fencingSchemaSql, StaleTokenError, type 
 import { LIBRARIES as KNOWN_LIBRARIES } from '../../../lib/fencing/libraries/index.js';
 import { PHRASES } from '../../support/phrases.js';
 import { INSTALL_LIMIT_MS } from '../../../scripts/conda-forge.mjs';
-import { PostgresServer } from '../../support/postgres-server.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { addedRoundTrips } from '../docs/round-trips.js';
 import { installLibraries, type Load } from './application.js';
 import { testGuardedTransaction } from './guarded-transaction.js';

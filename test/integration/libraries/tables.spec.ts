@@ -5,7 +5,7 @@ import { compileFunction } from 'node:vm';
 import { claimFence, fencedTransaction, fencingSchemaSql, StaleTokenError } from 'nestjs-fenced-lock';
 import { schemaSql } from 'nestjs-fenced-lock/postgres';
 import { PostgresFixture } from '../../stores/fencing/postgres-fixture.js';
-import { inPlainNode } from '../../support/plain-node.js';
+import { inPlainNode } from '../../support/processes/plain-node.js';
 import { Snippets } from '../docs/snippets.js';
 import { runCommand } from '../packed-package/run-command.js';
 import { installLibraries } from './application.js';

@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { from, lastValueFrom, timeout, toArray, type Observable } from 'rxjs';
 import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
-import { TcpProxy } from '../../support/tcp-proxy.js';
+import { TcpProxy } from '../../support/proxies/tcp-proxy.js';
 
 const TRANSPORTS = {
   RabbitMQ: (port, queue) => ({ transport: Transport.RMQ, options: { urls: [`amqp://127.0.0.1:${port}`], queue } }),

@@ -7,7 +7,7 @@ import { FaultyStore } from 'nestjs-fenced-lock/testing';
 import { once } from 'node:events';
 import type { Readable } from 'node:stream';
 import { lastValueFrom, map, Observable, Subject, toArray } from 'rxjs';
-import { freePort } from '../../support/free-port.js';
+import { freePort } from '../../support/servers/free-port.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 import { deferred } from '../nest/deferred.js';
 import { connectPayments, PROTO_PATH, toCallback } from './grpc-client.js';

@@ -13,7 +13,7 @@ import { WebSocket } from 'ws';
 import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 import { PHRASES } from '../../support/phrases.js';
-import { RedisServer } from '../../support/redis-server.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
 
 /** Starts an application whose key is busy, or whose store is down. Jest fails a test with an unhandled rejection. */
 async function start(trouble: 'busy' | 'outage', { imports = [], providers = [] }: ModuleMetadata) {

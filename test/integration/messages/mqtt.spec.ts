@@ -4,7 +4,7 @@ import { ClientProxyFactory, EventPattern, MessagePattern, Transport, type Clien
 import { Test } from '@nestjs/testing';
 import { DistributedLockModule, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
 import { firstValueFrom } from 'rxjs';
-import { startMosquitto, type Broker } from '../../support/brokers.js';
+import { startMosquitto, type Broker } from '../../support/servers/brokers.js';
 import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 import { PHRASES } from '../../support/phrases.js';

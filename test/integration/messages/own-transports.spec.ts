@@ -6,7 +6,7 @@ import { DistributedLockModule, LockManager, MemoryStore, WithLock } from 'nestj
 import { FaultyStore } from 'nestjs-fenced-lock/testing';
 import { lastValueFrom, of } from 'rxjs';
 import { watchAnswers } from '../../../lib/nest/internals/answers.js';
-import { instruments } from '../../support/instruments.js';
+import { instruments } from '../../support/locks/instruments.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 
 class UnknownServer extends Server {

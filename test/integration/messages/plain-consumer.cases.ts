@@ -1,7 +1,7 @@
 import { expect, it } from '@jest/globals';
 import { connect } from 'amqplib';
 import { randomUUID } from 'node:crypto';
-import { startTypeScript } from '../../support/child-process.js';
+import { startTypeScript } from '../../support/processes/child-process.js';
 import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 

@@ -4,7 +4,7 @@ import { ClientProxyFactory, MessagePattern, Payload, Transport, type ClientOpti
 import { Test } from '@nestjs/testing';
 import { DistributedLockModule, MemoryStore, WithLock } from 'nestjs-fenced-lock';
 import { firstValueFrom, timeout } from 'rxjs';
-import { startNats, startRabbitMq } from '../../support/brokers.js';
+import { startNats, startRabbitMq } from '../../support/servers/brokers.js';
 import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 import { deferred } from '../nest/deferred.js';

@@ -7,7 +7,7 @@ export interface TestRedis {
 export async function testRedis(): Promise<TestRedis> {
   const url = process.env.E2E_REDIS_URL;
   if (url) return { url, stop: () => Promise.resolve() };
-  const { RedisServer } = (await import('../../support/redis-server.js')) as {
+  const { RedisServer } = (await import('../../support/servers/redis-server.js')) as {
     RedisServer: { start(): Promise<TestRedis> };
   };
   return RedisServer.start();

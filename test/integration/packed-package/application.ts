@@ -1,9 +1,9 @@
 import { afterAll, beforeAll } from '@jest/globals';
 import { cp, mkdtemp } from 'node:fs/promises';
 import { join } from 'node:path';
-import { removeFolder } from '../../support/managed-process.js';
-import { RedisServer } from '../../support/redis-server.js';
-import { TOOL_FLAGS } from '../../support/v8-flags.mjs';
+import { removeFolder } from '../../support/processes/managed-process.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
+import { TOOL_FLAGS } from '../../support/processes/v8-flags.mjs';
 import { root, runCommand } from './run-command.js';
 
 const templates = join(root, 'test/integration/packed-package/applications');

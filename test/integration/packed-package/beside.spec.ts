@@ -1,6 +1,6 @@
 import { afterEach, beforeEach } from '@jest/globals';
 import { connectRedis, LockManager } from 'nestjs-fenced-lock';
-import { RedisServer } from '../../support/redis-server.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
 import { describeTracers } from './beside/tracers.cases.js';
 import { describeTransports } from './beside/transports.cases.js';
 

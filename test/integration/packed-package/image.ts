@@ -1,6 +1,6 @@
 import { cp, mkdtemp } from 'node:fs/promises';
 import { basename, join, relative } from 'node:path';
-import { ManagedProcess } from '../../support/managed-process.js';
+import { ManagedProcess } from '../../support/processes/managed-process.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 import { runCommand } from './run-command.js';
 

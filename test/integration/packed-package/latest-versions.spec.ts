@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { onTestFinished } from '../../support/on-test-finished.js';
-import { PostgresServer } from '../../support/postgres-server.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
 import manifest from './applications/nest12-esm/package.json' with { type: 'json' };
 import { Application, packedTarball } from './application.js';
 import { runCommand } from './run-command.js';

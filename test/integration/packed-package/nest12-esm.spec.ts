@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { toJest } from '../../support/test-dialects.js';
+import { toJest } from '../../support/jest/test-dialects.js';
 import { Snippets } from '../docs/snippets.js';
 import { installApplication } from './application.js';
 import { testNestApplication, testOtherNodeVersions, testRedisClientTypes, testUnderVitest } from './shared-tests.js';

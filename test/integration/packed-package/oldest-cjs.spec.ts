@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import manifest from '../../../package.json' with { type: 'json' };
-import { startEtcd } from '../../support/etcd-server.js';
-import { PostgresServer } from '../../support/postgres-server.js';
+import { startEtcd } from '../../support/servers/etcd-server.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
 import oldest from './applications/oldest-cjs/package.json' with { type: 'json' };
 import { installApplication } from './application.js';
 import { testNestApplication } from './shared-tests.js';

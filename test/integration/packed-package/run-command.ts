@@ -1,5 +1,5 @@
 import { fileURLToPath } from 'node:url';
-import { ManagedProcess } from '../../support/managed-process.js';
+import { ManagedProcess } from '../../support/processes/managed-process.js';
 
 export const root = fileURLToPath(new URL('../../../', import.meta.url));
 

@@ -1,7 +1,7 @@
 import { transformFile } from '@swc/core';
 import { cp, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { swcOptions } from '../../support/swc-options.mjs';
+import { swcOptions } from '../../support/processes/swc-options.mjs';
 import { packedTarball } from './application.js';
 import { root, runCommand } from './run-command.js';
 

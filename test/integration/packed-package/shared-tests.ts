@@ -1,7 +1,7 @@
 import { expect, it } from '@jest/globals';
 import { cp } from 'node:fs/promises';
 import { join } from 'node:path';
-import { toVitest } from '../../support/test-dialects.js';
+import { toVitest } from '../../support/jest/test-dialects.js';
 import { IS_THOROUGH } from '../../support/thorough.mjs';
 import type { Application } from './application.js';
 import { installNode, OTHER_NODE_VERSIONS } from './node-versions.js';
@@ -43,7 +43,7 @@ export function testNestApplication(app: Application, resolutions: Readonly<Reco
 export function testUnderVitest(app: Application): void {
   it('passes its own tests and those of test/integration/nest under Vitest, with @nestjs/observe', async () => {
     for (const file of ['instruments.ts', 'instrumented-nest.ts'])
-      await cp(join(root, 'test/support', file), join(app.folder, 'test', file));
+      await cp(join(root, 'test/support/locks', file), join(app.folder, 'test', file));
     const files = await copyTests(app, NEST_TESTS, 'test/nest', toVitest);
     expect(await runVitest(app)).toEqual({
       passedFiles: ['test/billing.spec.ts', ...files.sort()],

@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { Test } from '@nestjs/testing';
 import { DistributedLockModule, MemoryStore } from 'nestjs-fenced-lock';
-import { ChildProcess } from '../../support/child-process.js';
+import { ChildProcess } from '../../support/processes/child-process.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 
 async function logOfExit(...args: string[]): Promise<string> {

@@ -28,11 +28,15 @@ describe("The connection settings in a developer's shell", () => {
   });
 
   it("don't reach pg in labs and benchmarks", () => {
-    expect(variablesAfter('test/support/ts-loader.mjs')).toEqual(['PGBOUNCER_BIN', 'DATABASE_URL', 'REDIS_URL']);
+    expect(variablesAfter('test/support/processes/ts-loader.mjs')).toEqual([
+      'PGBOUNCER_BIN',
+      'DATABASE_URL',
+      'REDIS_URL',
+    ]);
   });
 
   it('reach a program if a test sets them', () => {
-    expect(variablesAfter('test/support/ts-loader.mjs', 'test')).toEqual(Object.keys(SHELL));
+    expect(variablesAfter('test/support/processes/ts-loader.mjs', 'test')).toEqual(Object.keys(SHELL));
   });
 
   it("don't apply to the PostgreSQL that the sample starts", () => {

@@ -9,12 +9,12 @@ import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
 import type { RedisNodeEntry } from '../../../lib/stores/redis/redis-client.js';
 import { slotOf } from '../../../lib/stores/redis/replicas/cluster-slots.js';
 import { eventually } from '../../support/eventually.js';
-import { NODE_REDIS } from '../../support/node-redis.js';
-import { on } from '../../support/on-redis.js';
+import { NODE_REDIS } from '../../support/clients/node-redis.js';
+import { on } from '../../support/clients/on-redis.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
-import { RedisCluster } from '../../support/redis-cluster.js';
-import { lockName, RedisFixture } from '../../support/redis-fixture.js';
-import { resumeReplication, stopReplication, SYNC_AT_ONCE, whenLinked } from '../../support/redis-replicas.js';
+import { RedisCluster } from '../../support/servers/redis-cluster.js';
+import { lockName, RedisFixture } from '../../support/servers/redis-fixture.js';
+import { resumeReplication, stopReplication, SYNC_AT_ONCE, whenLinked } from '../../support/servers/redis-replicas.js';
 import { SlotMove } from './slot-moves.js';
 
 const TTL_MS = 600_000;

@@ -2,10 +2,10 @@ import { describe, expect, it, jest } from '@jest/globals';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
 import { lockName } from '../../../lib/stores/redis/node/key-names.js';
 import { eventually } from '../../support/eventually.js';
-import { on } from '../../support/on-redis.js';
+import { on } from '../../support/clients/on-redis.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
-import { RedisCluster } from '../../support/redis-cluster.js';
-import { RedisServer } from '../../support/redis-server.js';
+import { RedisCluster } from '../../support/servers/redis-cluster.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
 
 const TTL_MS = 600_000;
 const PATIENT = ['--cluster-node-timeout', '60000'];

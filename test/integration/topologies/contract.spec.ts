@@ -4,11 +4,11 @@ import { Cluster as Cluster5 } from 'ioredis5';
 import { Cluster as ValkeyCluster } from 'iovalkey';
 import type { RedisNodeEntry } from '../../../lib/stores/redis/redis-client.js';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
-import { checkContract } from '../../support/contract-at-once.js';
-import { NODE_REDIS } from '../../support/node-redis.js';
-import { RedisCluster } from '../../support/redis-cluster.js';
-import { RedisSentinel } from '../../support/redis-sentinel.js';
-import { RedisServer } from '../../support/redis-server.js';
+import { checkContract } from '../../support/locks/contract-at-once.js';
+import { NODE_REDIS } from '../../support/clients/node-redis.js';
+import { RedisCluster } from '../../support/servers/redis-cluster.js';
+import { RedisSentinel } from '../../support/servers/redis-sentinel.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
 import { allIfThorough, IS_THOROUGH } from '../../support/thorough.mjs';
 
 interface Stoppable {

@@ -3,13 +3,13 @@ import { Cluster, Redis } from 'ioredis';
 import { LockBusyError } from '../../../lib/common/errors.js';
 import { fenceName, releaseChannel, lockName } from '../../../lib/stores/redis/node/key-names.js';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
-import { on } from '../../support/on-redis.js';
-import { RedisFixture, owners } from '../../support/redis-fixture.js';
-import { checkContract } from '../../support/contract-at-once.js';
+import { on } from '../../support/clients/on-redis.js';
+import { RedisFixture, owners } from '../../support/servers/redis-fixture.js';
+import { checkContract } from '../../support/locks/contract-at-once.js';
 import { eventually } from '../../support/eventually.js';
-import { RedisCluster } from '../../support/redis-cluster.js';
-import { RedisMonitor } from '../../support/redis-monitor.js';
-import type { RedisServer } from '../../support/redis-server.js';
+import { RedisCluster } from '../../support/servers/redis-cluster.js';
+import { RedisMonitor } from '../../support/clients/redis-monitor.js';
+import type { RedisServer } from '../../support/servers/redis-server.js';
 
 const AWKWARD = [
   ...['{', '}', '{}', '}{', '{{', '{a}', '{a}b', 'b{a}', '{}{a}', 'a{', '%', '%7B', '%7Ba%7D'],

@@ -6,11 +6,11 @@ import { systemRuntime } from '../../../lib/common/runtime.js';
 import { Subscriptions } from '../../../lib/stores/redis/pubsub/subscriptions.js';
 import { connect } from '../../../lib/stores/redis/node/connection.js';
 import type { RedisClient, RedisNodeEntry } from '../../../lib/stores/redis/redis-client.js';
-import { RedisFixture, lockName } from '../../support/redis-fixture.js';
+import { RedisFixture, lockName } from '../../support/servers/redis-fixture.js';
 import { eventually } from '../../support/eventually.js';
-import { LEAST_RULES, setUser } from '../../support/least-user.js';
-import { RedisCluster } from '../../support/redis-cluster.js';
-import type { RedisServer } from '../../support/redis-server.js';
+import { LEAST_RULES, setUser } from '../../support/servers/least-user.js';
+import { RedisCluster } from '../../support/servers/redis-cluster.js';
+import type { RedisServer } from '../../support/servers/redis-server.js';
 
 const lab = new RedisFixture();
 let server: RedisServer;

@@ -7,7 +7,7 @@ import { toPostgresSettings } from '../../../lib/stores/postgres/postgres.option
 import type { PgClient } from '../../../lib/stores/postgres/session/pg-client.js';
 import { defineStoreContract } from '../../../lib/testing/index.js';
 import { eventually } from '../../support/eventually.js';
-import { PgBouncer, type PgBouncerOptions } from '../../support/pgbouncer-server.js';
+import { PgBouncer, type PgBouncerOptions } from '../../support/servers/pgbouncer-server.js';
 import { PostgresLab } from '../../stores/postgres/postgres-lab.js';
 
 const TTL_MS = 60_000;

@@ -4,11 +4,11 @@ import { LockBusyError } from '../../../lib/common/errors.js';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
 import { reconnectAfterFailover } from '../../../lib/stores/redis/node/connection.js';
 import type { RedisNodeEntry } from '../../../lib/stores/redis/redis-client.js';
-import { RedisFixture, lockName } from '../../support/redis-fixture.js';
+import { RedisFixture, lockName } from '../../support/servers/redis-fixture.js';
 import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
-import { RedisSentinel } from '../../support/redis-sentinel.js';
-import { TcpProxy } from '../../support/tcp-proxy.js';
+import { RedisSentinel } from '../../support/servers/redis-sentinel.js';
+import { TcpProxy } from '../../support/proxies/tcp-proxy.js';
 
 const PASSWORD = 'of-the-servers';
 const lab = new RedisFixture();

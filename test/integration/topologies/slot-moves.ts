@@ -4,10 +4,10 @@ import { createCluster as createCluster5 } from 'redis5';
 import type { RedisNodeEntry } from '../../../lib/stores/redis/redis-client.js';
 import { slotOf } from '../../../lib/stores/redis/replicas/cluster-slots.js';
 import { eventually } from '../../support/eventually.js';
-import { LOCKS_USER } from '../../support/least-user.js';
-import { on } from '../../support/on-redis.js';
+import { LOCKS_USER } from '../../support/servers/least-user.js';
+import { on } from '../../support/clients/on-redis.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
-import { RedisServer } from '../../support/redis-server.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
 import { onlyIfThorough } from '../../support/thorough.mjs';
 
 /** No failover on a busy machine, and a primary without slots stays a primary. */

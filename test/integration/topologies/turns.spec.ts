@@ -5,10 +5,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { DistributedLockModule, LockManager } from '../../../lib/index.js';
 import { postgres } from '../../../lib/stores/postgres/index.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
-import { PostgresServer } from '../../support/postgres-server.js';
-import { RedisCluster } from '../../support/redis-cluster.js';
-import { RedisReplicas, SYNC_AT_ONCE } from '../../support/redis-replicas.js';
-import { RedisSentinel } from '../../support/redis-sentinel.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
+import { RedisCluster } from '../../support/servers/redis-cluster.js';
+import { RedisReplicas, SYNC_AT_ONCE } from '../../support/servers/redis-replicas.js';
+import { RedisSentinel } from '../../support/servers/redis-sentinel.js';
 
 const INSTANCES = 3;
 const CALLS_OF_EACH = 12;

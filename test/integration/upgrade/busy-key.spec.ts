@@ -4,10 +4,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Lock, LockManager } from '../../../lib/index.js';
 import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
-import { PostgresServer } from '../../support/postgres-server.js';
-import { startRedisNodes, stopAll, type RedisServer } from '../../support/redis-server.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
+import { startRedisNodes, stopAll, type RedisServer } from '../../support/servers/redis-server.js';
 import { LAST_RELEASE } from '../../support/releases.js';
-import { TcpProxy } from '../../support/tcp-proxy.js';
+import { TcpProxy } from '../../support/proxies/tcp-proxy.js';
 import { loadVersion, today, type Version } from './deployments.js';
 
 const PATIENT = { timeoutMs: 120_000 };

@@ -2,9 +2,9 @@ import { describe, expect, it } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import * as today from 'nestjs-fenced-lock';
 import { readRecord } from '../../../lib/jobs/storage/stored-jobs.js';
-import { ArchivingStore } from '../../support/archiving-store.js';
+import { ArchivingStore } from '../../support/locks/archiving-store.js';
 import { loadRelease } from '../../support/releases.js';
-import { DUE, jobClass, pass, setUpApplications, UTC } from '../../support/job-application.js';
+import { DUE, jobClass, pass, setUpApplications, UTC } from '../../support/locks/job-application.js';
 
 const old = await loadRelease('0.8.0');
 const world = setUpApplications();

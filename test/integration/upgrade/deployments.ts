@@ -3,12 +3,12 @@ import * as etcd from '../../../lib/stores/etcd/index.js';
 import * as kubernetes from '../../../lib/stores/kubernetes/index.js';
 import * as postgres from '../../../lib/stores/postgres/index.js';
 import * as zookeeper from '../../../lib/stores/zookeeper/index.js';
-import { startEtcd } from '../../support/etcd-server.js';
-import { KubernetesServer } from '../../support/kubernetes-server.js';
-import { PostgresServer } from '../../support/postgres-server.js';
-import { RedisServer } from '../../support/redis-server.js';
+import { startEtcd } from '../../support/servers/etcd-server.js';
+import { KubernetesServer } from '../../support/servers/kubernetes-server.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
 import { loadRelease, type Release } from '../../support/releases.js';
-import { startZooKeeper } from '../../support/zookeeper-server.js';
+import { startZooKeeper } from '../../support/servers/zookeeper-server.js';
 
 /** The main entry point of one version, and those of its stores. */
 export const today = { ...main, ...postgres, ...etcd, ...kubernetes, ...zookeeper };

@@ -1,9 +1,9 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import * as today from 'nestjs-fenced-lock';
-import { ArchivingStore } from '../../support/archiving-store.js';
+import { ArchivingStore } from '../../support/locks/archiving-store.js';
 import { loadRelease } from '../../support/releases.js';
-import { DUE, jobClass, pass, passUntil, setUpApplications, UTC } from '../../support/job-application.js';
+import { DUE, jobClass, pass, passUntil, setUpApplications, UTC } from '../../support/locks/job-application.js';
 
 /** The last release without a ledger. It drops the unknown parts of each record that it writes. */
 const old = await loadRelease('0.5.0');

@@ -3,7 +3,7 @@ import { Redis } from 'ioredis';
 import { setTimeout as sleep } from 'node:timers/promises';
 import * as today from '../../../lib/index.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
-import { RedisReplicas } from '../../support/redis-replicas.js';
+import { RedisReplicas } from '../../support/servers/redis-replicas.js';
 import { COMPARED_RELEASES, loadRelease } from '../../support/releases.js';
 
 describe.each(COMPARED_RELEASES)("An instance of %s beside today's code", (release) => {

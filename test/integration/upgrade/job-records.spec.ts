@@ -1,10 +1,10 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import * as today from 'nestjs-fenced-lock';
-import { ArchivingStore } from '../../support/archiving-store.js';
+import { ArchivingStore } from '../../support/locks/archiving-store.js';
 import { LAST_RELEASE, loadRelease, type Release } from '../../support/releases.js';
 import { onlyIfThorough } from '../../support/thorough.mjs';
-import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../support/job-application.js';
+import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../support/locks/job-application.js';
 
 type Name = Release | 'today';
 

@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, it } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import { LockManager, WithLock } from 'nestjs-fenced-lock';
 import { loadRelease, type Release } from '../../support/releases.js';
-import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../support/job-application.js';
+import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../support/locks/job-application.js';
 
 const world = setUpApplications();
 const { start } = world;

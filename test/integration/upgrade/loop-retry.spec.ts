@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { loadRelease } from '../../support/releases.js';
-import { pass, setUpApplications } from '../../support/job-application.js';
+import { pass, setUpApplications } from '../../support/locks/job-application.js';
 import { NAME, setUpTenants } from '../../unit/jobs/tenant-loop.js';
 
 const world = setUpApplications();

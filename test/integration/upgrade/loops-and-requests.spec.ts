@@ -3,7 +3,7 @@ import { Cron } from '@nestjs/schedule';
 import * as today from 'nestjs-fenced-lock';
 import { PHRASES } from '../../support/phrases.js';
 import { LAST_RELEASE, loadRelease } from '../../support/releases.js';
-import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../support/job-application.js';
+import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../support/locks/job-application.js';
 
 const world = setUpApplications();
 const NAME = 'Billing.bill';

@@ -4,8 +4,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
 import { LockScripts } from '../../../lib/stores/redis/node/lock-scripts.js';
 import { eventually } from '../../support/eventually.js';
-import { LEAST_RULES } from '../../support/least-user.js';
-import { RedisServer } from '../../support/redis-server.js';
+import { LEAST_RULES } from '../../support/servers/least-user.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
 import { loadRelease } from '../../support/releases.js';
 import { Prng } from '../../verification/simulation/prng.js';
 

@@ -1,9 +1,9 @@
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import * as today from 'nestjs-fenced-lock';
-import { ArchivingStore } from '../../support/archiving-store.js';
+import { ArchivingStore } from '../../support/locks/archiving-store.js';
 import { LAST_RELEASE, loadRelease } from '../../support/releases.js';
-import { jobClass, pass, passUntil, setUpApplications, UTC } from '../../support/job-application.js';
+import { jobClass, pass, passUntil, setUpApplications, UTC } from '../../support/locks/job-application.js';
 
 const world = setUpApplications();
 const [HOURLY, HALF_PAST] = ['0 * * * *', '30 * * * *'];

@@ -1,9 +1,9 @@
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import * as today from 'nestjs-fenced-lock';
-import { ArchivingStore } from '../../support/archiving-store.js';
+import { ArchivingStore } from '../../support/locks/archiving-store.js';
 import { loadRelease } from '../../support/releases.js';
-import { DUE, jobClass, pass, passUntil, setUpApplications, sleep, UTC } from '../../support/job-application.js';
+import { DUE, jobClass, pass, passUntil, setUpApplications, sleep, UTC } from '../../support/locks/job-application.js';
 
 /** The last release that stores no outcomes. */
 const old = await loadRelease('0.7.3');

@@ -2,8 +2,8 @@ import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { Test } from '@nestjs/testing';
 import type { Lock, LockManager } from '../../../lib/index.js';
 import { eventually } from '../../support/eventually.js';
-import { PostgresServer } from '../../support/postgres-server.js';
-import { RedisServer } from '../../support/redis-server.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
 import { loadVersion, today, type Version } from './deployments.js';
 
 const PATIENT = { timeoutMs: 120_000 };

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { connectEtcd } from '../../../lib/stores/etcd/index.js';
 import { defineStoreContract } from '../../../lib/testing/index.js';
-import { startEtcd, stopEtcd, type EtcdServer } from '../../support/etcd-server.js';
+import { startEtcd, stopEtcd, type EtcdServer } from '../../support/servers/etcd-server.js';
 import { allIfThorough } from '../../support/thorough.mjs';
 import { expectWholeAppends } from '../whole-appends.js';
 

@@ -2,7 +2,7 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { connectEtcd } from 'nestjs-fenced-lock/etcd';
 import { toMs } from '../../../lib/common/duration.js';
 import { toEtcdSettings } from '../../../lib/stores/etcd/etcd.options.js';
-import { startEtcd, stopEtcd } from '../../support/etcd-server.js';
+import { startEtcd, stopEtcd } from '../../support/servers/etcd-server.js';
 import { cleanup } from '../../integration/docs/cleanup.js';
 import { propertiesOf } from '../../integration/docs/compiler.js';
 import { Snippets } from '../../integration/docs/snippets.js';

@@ -1,7 +1,7 @@
 import { systemRuntime, type Runtime } from '../../../lib/common/runtime.js';
 import { connectEtcd, type EtcdOptions, type EtcdStore } from '../../../lib/stores/etcd/index.js';
-import { startEtcd, type EtcdServer } from '../../support/etcd-server.js';
-import { ServerLab } from '../../support/server-lab.js';
+import { startEtcd, type EtcdServer } from '../../support/servers/etcd-server.js';
+import { ServerLab } from '../../support/servers/server-lab.js';
 
 /** The tests of a file share one etcd cluster. */
 export class EtcdLab extends ServerLab<EtcdServer, Partial<EtcdOptions>> {

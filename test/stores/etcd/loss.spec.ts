@@ -1,5 +1,5 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
-import { ChildProcess } from '../../support/child-process.js';
+import { ChildProcess } from '../../support/processes/child-process.js';
 import { allIfThorough } from '../../support/thorough.mjs';
 import { EtcdLab } from './etcd-lab.js';
 

@@ -3,8 +3,8 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from
 import { systemRuntime } from '../../../lib/common/runtime.js';
 import type { EtcdStore } from '../../../lib/stores/etcd/index.js';
 import { encode } from '../../../lib/stores/etcd/protobuf.js';
-import { EtcdProxy, refusal } from '../../support/etcd-proxy.js';
-import { addLocksUser, sendToEtcd } from '../../support/etcd-server.js';
+import { EtcdProxy, refusal } from '../../support/proxies/etcd-proxy.js';
+import { addLocksUser, sendToEtcd } from '../../support/servers/etcd-server.js';
 import { eventually } from '../../support/eventually.js';
 import { checkLocking, grant, TTL_MS } from '../fixtures/store-checks.js';
 import { EtcdLab } from './etcd-lab.js';

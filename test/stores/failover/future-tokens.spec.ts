@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { isFromFuture } from '../../../lib/common/token-time.js';
-import { RedisServer } from '../../support/redis-server.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
 import { PostgresLab } from '../postgres/postgres-lab.js';
 import { changeTo, Instance, TTL_MS } from './instances.js';
 

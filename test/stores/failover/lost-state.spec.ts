@@ -3,7 +3,7 @@ import { LockUnavailableError } from '../../../lib/common/errors.js';
 import type { FailoverRecord } from '../../../lib/stores/fallback-store.js';
 import { schemaSql } from '../../../lib/stores/postgres/index.js';
 import { eventually } from '../../support/eventually.js';
-import { RedisServer } from '../../support/redis-server.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
 import { LAST_RELEASE, loadRelease } from '../../support/releases.js';
 import { PostgresLab } from '../postgres/postgres-lab.js';
 import { changeTo, Instance, LEASE_MS, TTL_MS } from './instances.js';

@@ -2,7 +2,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jes
 import { Redis } from 'ioredis';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
 import { eventually } from '../../support/eventually.js';
-import { RedisServer, type RedisServerOptions } from '../../support/redis-server.js';
+import { RedisServer, type RedisServerOptions } from '../../support/servers/redis-server.js';
 import { PostgresLab } from '../postgres/postgres-lab.js';
 import { changeTo, Instance, LEASE_MS, TTL_MS } from './instances.js';
 

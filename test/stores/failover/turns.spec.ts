@@ -7,7 +7,7 @@ import { LockManager } from '../../../lib/manager/lock-manager.js';
 import type { AcquireResult, FailoverState } from '../../../lib/stores/lock-store.js';
 import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
-import { startRedisNodes, stopAll, type RedisServer } from '../../support/redis-server.js';
+import { startRedisNodes, stopAll, type RedisServer } from '../../support/servers/redis-server.js';
 import { PostgresLab } from '../postgres/postgres-lab.js';
 import { changeTo, Instance, TTL_MS } from './instances.js';
 

@@ -1,7 +1,7 @@
 import pg from 'pg';
 import { fencingSchemaSql } from '../../../lib/fencing/claim-fence.js';
 import { eventually } from '../../support/eventually.js';
-import { PostgresServer } from '../../support/postgres-server.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
 
 /** A PostgreSQL with the table of fences, and clients of it that end with it. */
 export class PostgresFixture {

@@ -4,9 +4,9 @@ import { join } from 'node:path';
 import { openStore, readStoreAddress } from '../../../lib/cli/open-store.js';
 import { parseArguments } from '../../../lib/cli/usage.js';
 import { describeStore } from '../../../lib/stores/support/describe-store.js';
-import { CertificateAuthority } from '../../support/certificates.js';
+import { CertificateAuthority } from '../../support/servers/certificates.js';
 import { eventually } from '../../support/eventually.js';
-import { VERBS, type Verb } from '../../support/kubernetes-server.js';
+import { VERBS, type Verb } from '../../support/servers/kubernetes-server.js';
 import { refusal } from './api-proxy.js';
 import type { KubernetesLab } from './kubernetes-lab.js';
 

@@ -3,8 +3,8 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import { createServer, request, type Server } from 'node:https';
 import type { Socket } from 'node:net';
 import { pipeline } from 'node:stream';
-import { freePort } from '../../support/free-port.js';
-import type { KubernetesServer, Verb } from '../../support/kubernetes-server.js';
+import { freePort } from '../../support/servers/free-port.js';
+import type { KubernetesServer, Verb } from '../../support/servers/kubernetes-server.js';
 
 type Kind = Verb | 'readyz';
 type Reply = { status: number; body: object; headers?: Record<string, string> } | 'lost';

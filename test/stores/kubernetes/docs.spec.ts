@@ -2,7 +2,7 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { NestFactory } from '@nestjs/core';
 import { toMs } from '../../../lib/common/duration.js';
 import { toKubernetesSettings } from '../../../lib/stores/kubernetes/kubernetes.options.js';
-import { VERBS } from '../../support/kubernetes-server.js';
+import { VERBS } from '../../support/servers/kubernetes-server.js';
 import { propertiesOf } from '../../integration/docs/compiler.js';
 import { codeBlocks } from '../../integration/docs/markdown.js';
 import { Snippets } from '../../integration/docs/snippets.js';

@@ -1,6 +1,6 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, it } from '@jest/globals';
-import { checkContract } from '../../support/contract-at-once.js';
-import { START_LIMIT_MS } from '../../support/kubernetes-server.js';
+import { checkContract } from '../../support/locks/contract-at-once.js';
+import { START_LIMIT_MS } from '../../support/servers/kubernetes-server.js';
 import { accessCases } from './access.cases.js';
 import { expiryCases } from './expiry.cases.js';
 import { KubernetesLab } from './kubernetes-lab.js';

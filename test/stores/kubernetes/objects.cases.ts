@@ -1,6 +1,6 @@
 import { expect, it } from '@jest/globals';
 import type { KeyState, LockStore } from '../../../lib/stores/lock-store.js';
-import type { StoredLease } from '../../support/kubernetes-server.js';
+import type { StoredLease } from '../../support/servers/kubernetes-server.js';
 import { refusal } from './api-proxy.js';
 import type { KubernetesLab } from './kubernetes-lab.js';
 

@@ -9,7 +9,7 @@ import type * as kubernetes from '../../../lib/stores/kubernetes/index.js';
 import { Logs } from '../../../lib/stores/kubernetes/logs.js';
 import { MARKS_PER_BUCKET } from '../../../lib/stores/kubernetes/marks.js';
 import { eventually } from '../../support/eventually.js';
-import { START_LIMIT_MS } from '../../support/kubernetes-server.js';
+import { START_LIMIT_MS } from '../../support/servers/kubernetes-server.js';
 import { loadRelease } from '../../support/releases.js';
 import type { KubernetesLab } from './kubernetes-lab.js';
 

@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockUnavailableError } from '../../../lib/common/errors.js';
 import type { KubernetesStore } from '../../../lib/stores/kubernetes/index.js';
-import { blockEventLoop } from '../../support/block-event-loop.js';
+import { blockEventLoop } from '../../support/processes/block-event-loop.js';
 import { eventually } from '../../support/eventually.js';
 import { PHRASES } from '../../support/phrases.js';
 import { refusal } from './api-proxy.js';

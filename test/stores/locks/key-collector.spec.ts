@@ -1,11 +1,11 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { LockManager } from '../../../lib/manager/lock-manager.js';
 import type { Lock } from '../../../lib/locks/lock.js';
-import { ChildProcess } from '../../support/child-process.js';
+import { ChildProcess } from '../../support/processes/child-process.js';
 import { eventually } from '../../support/eventually.js';
-import { manualLocks, steal, watch } from '../../support/manual-locks.js';
-import { PostgresServer } from '../../support/postgres-server.js';
-import { startRedisNodes, stopAll, type RedisServer } from '../../support/redis-server.js';
+import { manualLocks, steal, watch } from '../../support/locks/manual-locks.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
+import { startRedisNodes, stopAll, type RedisServer } from '../../support/servers/redis-server.js';
 import type { BusyPodTerms } from '../fixtures/busy-pod.js';
 import { openStore, type StoreAddress } from '../fixtures/open-store.js';
 import { onlyIfThorough } from '../../support/thorough.mjs';

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { connectPostgres } from '../../../lib/stores/postgres/index.js';
 import { defineStoreContract } from '../../../lib/testing/index.js';
-import { PostgresServer } from '../../support/postgres-server.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
 
 describe('PostgresStore', () => {
   let server: PostgresServer | undefined;

@@ -3,9 +3,9 @@ import pg from 'pg';
 import type { FailoverRecord, InstanceReport } from '../../../lib/stores/fallback-store.js';
 import { connectPostgres, type PostgresStore } from '../../../lib/stores/postgres/index.js';
 import { advisoryId } from '../../../lib/stores/postgres/sql/schema.js';
-import { IS_ADVISORY } from '../../support/advisory-locks.js';
+import { IS_ADVISORY } from '../../support/clients/advisory-locks.js';
 import { eventually } from '../../support/eventually.js';
-import { PostgresServer } from '../../support/postgres-server.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
 
 const TTL_MS = 60_000;
 const HEADROOM = 60_000_000;

@@ -2,8 +2,8 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { connectPostgres, schemaSql } from '../../../lib/stores/postgres/index.js';
 import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
-import { sql } from '../../support/postgres-pair.js';
-import { PostgresServer } from '../../support/postgres-server.js';
+import { sql } from '../../support/servers/postgres-pair.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
 
 const WARNINGS = ['grant delete on', 'schemas public, worker', 'grant execute on', 'revoke all on'].map((part) =>
   expect.stringContaining(part),

@@ -4,10 +4,10 @@ import { PROTOCOL_VERSION } from '../../../lib/stores/support/protocol-version.j
 import { connectPostgres, postgres, schemaSql } from '../../../lib/stores/postgres/index.js';
 import { checkServer } from '../../../lib/stores/postgres/session/session-setup.js';
 import { eventually } from '../../support/eventually.js';
-import { expectNoTimers, TimerWatch } from '../../support/leaks.js';
-import { freePort } from '../../support/free-port.js';
+import { expectNoTimers, TimerWatch } from '../../support/processes/leaks.js';
+import { freePort } from '../../support/servers/free-port.js';
 import { PHRASES } from '../../support/phrases.js';
-import { TcpProxy } from '../../support/tcp-proxy.js';
+import { TcpProxy } from '../../support/proxies/tcp-proxy.js';
 import { PostgresLab } from './postgres-lab.js';
 
 const TTL_MS = 60_000;

@@ -2,7 +2,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/glob
 import { isOverload, LockUnavailableError } from '../../../lib/common/errors.js';
 import type { PostgresOptions } from '../../../lib/stores/postgres/index.js';
 import { eventually } from '../../support/eventually.js';
-import { TcpProxy } from '../../support/tcp-proxy.js';
+import { TcpProxy } from '../../support/proxies/tcp-proxy.js';
 import { PostgresLab } from './postgres-lab.js';
 
 const TTL_MS = 60_000;

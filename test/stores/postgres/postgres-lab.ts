@@ -5,9 +5,9 @@ import { systemRuntime } from '../../../lib/common/runtime.js';
 import { connectPostgres, PostgresStore, type PostgresOptions } from '../../../lib/stores/postgres/index.js';
 import type { PgClient } from '../../../lib/stores/postgres/session/pg-client.js';
 import { toPostgresSettings } from '../../../lib/stores/postgres/postgres.options.js';
-import { IS_ADVISORY } from '../../support/advisory-locks.js';
+import { IS_ADVISORY } from '../../support/clients/advisory-locks.js';
 import { eventually } from '../../support/eventually.js';
-import { PostgresServer } from '../../support/postgres-server.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
 
 const NAME = 'nestjs-fenced-lock';
 

@@ -5,7 +5,7 @@ import { connectPostgres, type PostgresOptions } from '../../../lib/stores/postg
 import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 import { PHRASES } from '../../support/phrases.js';
-import { PostgresPair, sql } from '../../support/postgres-pair.js';
+import { PostgresPair, sql } from '../../support/servers/postgres-pair.js';
 
 const TTL_MS = 600_000;
 /** Only a renewal can notice a change. */

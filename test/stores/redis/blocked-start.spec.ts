@@ -1,7 +1,7 @@
 import { expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
-import { RedisServer } from '../../support/redis-server.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
 
 it('still waits for the connection if other code blocks the starting process for longer than that wait', async () => {
   const server = await RedisServer.start();

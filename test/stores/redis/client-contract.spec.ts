@@ -3,8 +3,8 @@ import { Redis as Redis5 } from 'ioredis5';
 import { Redis as Valkey } from 'iovalkey';
 import type { RedisNodeEntry } from '../../../lib/stores/redis/redis-client.js';
 import { defineStoreContract } from '../../../lib/testing/index.js';
-import { NODE_REDIS } from '../../support/node-redis.js';
-import { startRedisNodes, stopAll, type RedisServer } from '../../support/redis-server.js';
+import { NODE_REDIS } from '../../support/clients/node-redis.js';
+import { startRedisNodes, stopAll, type RedisServer } from '../../support/servers/redis-server.js';
 import { allIfThorough } from '../../support/thorough.mjs';
 import { connectTo, defineRedisContract } from '../fixtures/redis-contract.js';
 

@@ -1,7 +1,7 @@
 import { expect, it } from '@jest/globals';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
-import { RedisServer } from '../../support/redis-server.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
 
 it('The line at startup names the database that has the locks, unless it is 0', async () => {
   const server = await RedisServer.start();

@@ -4,9 +4,9 @@ import { DistributedLockModule, LockManager } from 'nestjs-fenced-lock';
 import { mkdtemp } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { removeFolder } from '../../support/managed-process.js';
+import { removeFolder } from '../../support/processes/managed-process.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
-import { RedisServer } from '../../support/redis-server.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
 
 it('A Redis on a unix socket grants locks, and is named by its path', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'socket-'));

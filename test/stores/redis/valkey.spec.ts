@@ -1,10 +1,10 @@
 import { expect, it } from '@jest/globals';
 import { join } from 'node:path';
 import { installFromCondaForge, INSTALL_LIMIT_MS } from '../../../scripts/conda-forge.mjs';
-import { checkContract } from '../../support/contract-at-once.js';
-import { on } from '../../support/on-redis.js';
+import { checkContract } from '../../support/locks/contract-at-once.js';
+import { on } from '../../support/clients/on-redis.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
-import { RedisServer } from '../../support/redis-server.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
 import { connectTo } from '../fixtures/redis-contract.js';
 
 const VERSION = '9.1.0';

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { connectEtcd } from '../../../lib/stores/etcd/index.js';
-import { startEtcd, stopEtcd, type EtcdServer } from '../../support/etcd-server.js';
+import { startEtcd, stopEtcd, type EtcdServer } from '../../support/servers/etcd-server.js';
 import {
   expectLockToSurvive,
   expectLossAfterForcedRelease,

@@ -5,8 +5,8 @@ import { LockManager } from '../../../lib/manager/lock-manager.js';
 import type { LockStore } from '../../../lib/stores/lock-store.js';
 import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
-import { releaseAndShutDown } from '../../support/shut-down.js';
-import { TcpProxy } from '../../support/tcp-proxy.js';
+import { releaseAndShutDown } from '../../support/locks/shut-down.js';
+import { TcpProxy } from '../../support/proxies/tcp-proxy.js';
 
 /** No renewal and no expiry happens during a test, so only the store can report a loss. */
 export const LONG_LEASE = { ttl: '10m', wait: '1m' } as const;

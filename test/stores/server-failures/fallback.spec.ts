@@ -7,8 +7,8 @@ import { connectPostgres } from '../../../lib/stores/postgres/index.js';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
 import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
-import { PostgresServer } from '../../support/postgres-server.js';
-import { RedisServer } from '../../support/redis-server.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
 import { LONG_LEASE, managerOf, proxiesOf, SHORT_LEASE } from './failure-checks.js';
 
 const SETTINGS = toFailoverSettings({ lease: '4s', failoverAfter: '1s', returnAfter: '1h' });

@@ -3,8 +3,8 @@ import { postgresUrl } from '../../../scripts/postgres-process.mjs';
 import { connectPostgres } from '../../../lib/stores/postgres/index.js';
 import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
-import { PostgresPair, sql } from '../../support/postgres-pair.js';
-import { PostgresServer } from '../../support/postgres-server.js';
+import { PostgresPair, sql } from '../../support/servers/postgres-pair.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
 import {
   expectLossAfterForcedRelease,
   expectLossBeforeNextGrant,

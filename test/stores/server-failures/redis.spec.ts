@@ -4,10 +4,10 @@ import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
 import type { RedisNodeEntry } from '../../../lib/stores/redis/redis-client.js';
 import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
-import { RedisCluster } from '../../support/redis-cluster.js';
-import { lockName } from '../../support/redis-fixture.js';
-import { RedisSentinel } from '../../support/redis-sentinel.js';
-import { startRedisNodes, stopAll, type RedisServer } from '../../support/redis-server.js';
+import { RedisCluster } from '../../support/servers/redis-cluster.js';
+import { lockName } from '../../support/servers/redis-fixture.js';
+import { RedisSentinel } from '../../support/servers/redis-sentinel.js';
+import { startRedisNodes, stopAll, type RedisServer } from '../../support/servers/redis-server.js';
 import {
   expectLockToSurvive,
   expectLossAfterForcedRelease,

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { connectZooKeeper } from '../../../lib/stores/zookeeper/index.js';
-import { startZooKeeper, stopZooKeeper, type ZooKeeperServer } from '../../support/zookeeper-server.js';
+import { startZooKeeper, stopZooKeeper, type ZooKeeperServer } from '../../support/servers/zookeeper-server.js';
 import {
   expectLockToSurvive,
   expectLossAfterForcedRelease,

@@ -9,10 +9,10 @@ import { Connection, ConnectionError } from '../../../lib/stores/zookeeper/conne
 import { connectZooKeeper, type ZooKeeperOptions, type ZooKeeperStore } from '../../../lib/stores/zookeeper/index.js';
 import { encode } from '../../../lib/stores/zookeeper/jute.js';
 import { sync } from '../../../lib/stores/zookeeper/requests.js';
-import { CertificateAuthority, type Certificate } from '../../support/certificates.js';
+import { CertificateAuthority, type Certificate } from '../../support/servers/certificates.js';
 import { eventually } from '../../support/eventually.js';
-import { freePort } from '../../support/free-port.js';
-import { startZooKeeper, stopZooKeeper, type ZooKeeperServer } from '../../support/zookeeper-server.js';
+import { freePort } from '../../support/servers/free-port.js';
+import { startZooKeeper, stopZooKeeper, type ZooKeeperServer } from '../../support/servers/zookeeper-server.js';
 import { checkLocking, TTL_MS } from '../fixtures/store-checks.js';
 import { ZooKeeperLab } from './zookeeper-lab.js';
 import { onTestFinished } from '../../support/on-test-finished.js';

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { connectZooKeeper } from '../../../lib/stores/zookeeper/index.js';
 import { defineStoreContract } from '../../../lib/testing/index.js';
-import { startZooKeeper, stopZooKeeper, type ZooKeeperServer } from '../../support/zookeeper-server.js';
+import { startZooKeeper, stopZooKeeper, type ZooKeeperServer } from '../../support/servers/zookeeper-server.js';
 import { allIfThorough } from '../../support/thorough.mjs';
 import { expectWholeAppends } from '../whole-appends.js';
 

@@ -2,7 +2,7 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { connectZooKeeper } from 'nestjs-fenced-lock/zookeeper';
 import { toMs } from '../../../lib/common/duration.js';
 import { toZooKeeperSettings } from '../../../lib/stores/zookeeper/zookeeper.options.js';
-import { startZooKeeper, stopZooKeeper } from '../../support/zookeeper-server.js';
+import { startZooKeeper, stopZooKeeper } from '../../support/servers/zookeeper-server.js';
 import { cleanup } from '../../integration/docs/cleanup.js';
 import { propertiesOf } from '../../integration/docs/compiler.js';
 import { Snippets } from '../../integration/docs/snippets.js';

@@ -2,10 +2,10 @@ import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/glob
 import { setTimeout as sleep } from 'node:timers/promises';
 import { systemRuntime } from '../../../lib/common/runtime.js';
 import type { Lock } from '../../../lib/locks/lock.js';
-import { ChildProcess } from '../../support/child-process.js';
+import { ChildProcess } from '../../support/processes/child-process.js';
 import { eventually } from '../../support/eventually.js';
 import { PHRASES } from '../../support/phrases.js';
-import { findLeader, TICK_MS } from '../../support/zookeeper-server.js';
+import { findLeader, TICK_MS } from '../../support/servers/zookeeper-server.js';
 import { ZooKeeperLab } from './zookeeper-lab.js';
 
 /** The shortest session that the servers accept, so that tests are short. */

@@ -8,9 +8,9 @@ import { encode } from '../../../lib/stores/zookeeper/jute.js';
 import { create, getChildren, remove } from '../../../lib/stores/zookeeper/requests.js';
 import { readServerMode } from '../../../lib/stores/zookeeper/server-mode.js';
 import { eventually } from '../../support/eventually.js';
-import { freePort } from '../../support/free-port.js';
-import { RewritingProxy } from '../../support/rewriting-proxy.js';
-import { setRights, startZooKeeper, stopZooKeeper, ZooKeeperServer } from '../../support/zookeeper-server.js';
+import { freePort } from '../../support/servers/free-port.js';
+import { RewritingProxy } from '../../support/proxies/rewriting-proxy.js';
+import { setRights, startZooKeeper, stopZooKeeper, ZooKeeperServer } from '../../support/servers/zookeeper-server.js';
 import { checkLocking, grant, TTL_MS } from '../fixtures/store-checks.js';
 import { ZooKeeperLab } from './zookeeper-lab.js';
 

@@ -3,8 +3,12 @@ import { connectZooKeeper, type ZooKeeperOptions, type ZooKeeperStore } from '..
 import { RootNode } from '../../../lib/stores/zookeeper/root-node.js';
 import { Session } from '../../../lib/stores/zookeeper/session.js';
 import { toZooKeeperSettings } from '../../../lib/stores/zookeeper/zookeeper.options.js';
-import { ServerLab } from '../../support/server-lab.js';
-import { startZooKeeper, type ZooKeeperServer, type ZooKeeperServerOptions } from '../../support/zookeeper-server.js';
+import { ServerLab } from '../../support/servers/server-lab.js';
+import {
+  startZooKeeper,
+  type ZooKeeperServer,
+  type ZooKeeperServerOptions,
+} from '../../support/servers/zookeeper-server.js';
 
 interface OpenContext {
   readonly runtime?: Runtime;

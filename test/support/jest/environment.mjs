@@ -3,7 +3,7 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { createRequire } from 'node:module';
 import { setFlagsFromString } from 'node:v8';
 import { runInContext } from 'node:vm';
-import { LATE_OPTIMIZATION } from '../v8-flags.mjs';
+import { LATE_OPTIMIZATION } from '../processes/v8-flags.mjs';
 
 const EVENT_METHODS = [
   ...['on', 'once', 'prependListener', 'off', 'removeListener', 'removeAllListeners'],

@@ -4,7 +4,7 @@ import { LockOptionsError, ScheduledTime, WithLock, type WithLockDecoratorOption
 import { toJobRow } from '../../../lib/dashboard/job-row.js';
 import { LockMonitor } from '../../../lib/dashboard/lock-monitor.js';
 import { hasProblem } from '../../../lib/dashboard/page/job-problem.js';
-import { jobClass, pass, passUntil, setUpApplications, sleep, UTC } from '../../support/job-application.js';
+import { jobClass, pass, passUntil, setUpApplications, sleep, UTC } from '../../support/locks/job-application.js';
 
 const world = setUpApplications();
 const name = 'Billing.bill';

@@ -8,10 +8,10 @@ import {
 } from 'nestjs-fenced-lock';
 import { LockMonitor } from '../../../lib/dashboard/lock-monitor.js';
 import type { JobRow, LockRow } from '../../../lib/dashboard/protocol.js';
-import { withMethods, manualLocks, steal } from '../../support/manual-locks.js';
+import { withMethods, manualLocks, steal } from '../../support/locks/manual-locks.js';
 import { PHRASES } from '../../support/phrases.js';
 import { FakeResponse } from './fake-response.js';
-import { historyOf } from '../../support/job-history.js';
+import { historyOf } from '../../support/locks/job-history.js';
 
 let monitor: LockMonitor;
 let logged: string[];

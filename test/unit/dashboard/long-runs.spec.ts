@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import { WithLock } from 'nestjs-fenced-lock';
 import { toJobRow } from '../../../lib/dashboard/job-row.js';
-import { DUE, jobClass, pass, setUpApplications, sleep, UTC } from '../../support/job-application.js';
+import { DUE, jobClass, pass, setUpApplications, sleep, UTC } from '../../support/locks/job-application.js';
 
 const MINUTE_MS = 60_000;
 const world = setUpApplications();

@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, it } from '@jest/globals';
 import type { LockManager } from 'nestjs-fenced-lock';
 import { HoldHistory } from '../../../lib/dashboard/lock-table.js';
 import { ProcessStatistics, recordLockEvents } from '../../../lib/dashboard/process-statistics.js';
-import { manualLocks, steal } from '../../support/manual-locks.js';
+import { manualLocks, steal } from '../../support/locks/manual-locks.js';
 
 const START = 1_000_000_000;
 

@@ -1,7 +1,7 @@
 import { beforeEach, expect } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import { LockSignal, ScheduledTime, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
-import { jobClass, MONTHLY, pass, sleep, UTC, type setUpApplications } from '../../support/job-application.js';
+import { jobClass, MONTHLY, pass, sleep, UTC, type setUpApplications } from '../../support/locks/job-application.js';
 
 export const NAME = 'Billing.bill';
 export const KEY = 'billing';

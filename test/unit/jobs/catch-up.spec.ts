@@ -8,9 +8,9 @@ import {
   WithLock,
   type WithLockDecoratorOptions,
 } from 'nestjs-fenced-lock';
-import { withMethods } from '../../support/manual-locks.js';
+import { withMethods } from '../../support/locks/manual-locks.js';
 import { PHRASES } from '../../support/phrases.js';
-import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../support/job-application.js';
+import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../support/locks/job-application.js';
 
 const world = setUpApplications();
 const { start, linesWith } = world;

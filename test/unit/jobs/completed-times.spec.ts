@@ -3,7 +3,7 @@ import { Cron, SchedulerRegistry } from '@nestjs/schedule';
 import { MemoryStore, ScheduledTime, WithLock } from 'nestjs-fenced-lock';
 import { toJobRow } from '../../../lib/dashboard/job-row.js';
 import type { StoreMethod } from 'nestjs-fenced-lock/testing';
-import { jobClass, pass, passUntil, setUpApplications, UTC } from '../../support/job-application.js';
+import { jobClass, pass, passUntil, setUpApplications, UTC } from '../../support/locks/job-application.js';
 
 const world = setUpApplications();
 type Instance = Awaited<ReturnType<typeof world.start>>;

@@ -3,7 +3,7 @@ import { Cron, Interval, SchedulerRegistry, type CronOptions } from '@nestjs/sch
 import { CronTime } from 'cron';
 import { LockSignal, ScheduledTime, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { formatJobs } from '../../../lib/cli/job-commands.js';
-import { withMethods } from '../../support/manual-locks.js';
+import { withMethods } from '../../support/locks/manual-locks.js';
 import { PHRASES } from '../../support/phrases.js';
 import {
   DUE,
@@ -14,7 +14,7 @@ import {
   setUpApplications,
   sleep,
   UTC,
-} from '../../support/job-application.js';
+} from '../../support/locks/job-application.js';
 
 const world = setUpApplications();
 const { start, linesWith } = world;

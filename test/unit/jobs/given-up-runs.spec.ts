@@ -12,9 +12,9 @@ import { FaultyStore } from 'nestjs-fenced-lock/testing';
 import { jobs } from '../../../lib/cli/job-commands.js';
 import { parseArguments } from '../../../lib/cli/usage.js';
 import { toJobRow } from '../../../lib/dashboard/job-row.js';
-import { ArchivingStore } from '../../support/archiving-store.js';
+import { ArchivingStore } from '../../support/locks/archiving-store.js';
 import { PHRASES } from '../../support/phrases.js';
-import { DUE, jobClass, pass, passUntil, setUpApplications, UTC } from '../../support/job-application.js';
+import { DUE, jobClass, pass, passUntil, setUpApplications, UTC } from '../../support/locks/job-application.js';
 
 const world = setUpApplications();
 const NAME = 'Billing.bill';

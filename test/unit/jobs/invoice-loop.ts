@@ -2,7 +2,7 @@ import { beforeEach } from '@jest/globals';
 import type { Type } from '@nestjs/common';
 import { Cron } from '@nestjs/schedule';
 import { LockSignal, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
-import { jobClass, MONTHLY, UTC, type setUpApplications } from '../../support/job-application.js';
+import { jobClass, MONTHLY, UTC, type setUpApplications } from '../../support/locks/job-application.js';
 
 export const NAME = 'Invoices.bill';
 export type Call = (tenant: string, invoice?: object) => Promise<void>;

@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Cron, Interval } from '@nestjs/schedule';
 import { WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { PHRASES } from '../../support/phrases.js';
-import { jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../support/job-application.js';
+import { jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../support/locks/job-application.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 
 const world = setUpApplications();

@@ -6,7 +6,7 @@ import { jobs } from '../../../lib/cli/job-commands.js';
 import { parseArguments } from '../../../lib/cli/usage.js';
 import { readRecord } from '../../../lib/jobs/storage/stored-jobs.js';
 import { PHRASES } from '../../support/phrases.js';
-import { jobClass, pass, passUntil, setUpApplications, sleep, UTC } from '../../support/job-application.js';
+import { jobClass, pass, passUntil, setUpApplications, sleep, UTC } from '../../support/locks/job-application.js';
 
 const world = setUpApplications();
 const { linesWith } = world;

@@ -9,7 +9,7 @@ import { parseArguments } from '../../../lib/cli/usage.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 import { formatTime } from '../../../lib/common/errors.js';
 import { PHRASES } from '../../support/phrases.js';
-import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../support/job-application.js';
+import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../support/locks/job-application.js';
 
 const world = setUpApplications();
 const { start, linesWith } = world;

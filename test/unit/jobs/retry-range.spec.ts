@@ -3,7 +3,7 @@ import { Cron } from '@nestjs/schedule';
 import { LockOptionsError, ScheduledTime, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { jobs } from '../../../lib/cli/job-commands.js';
 import { parseArguments } from '../../../lib/cli/usage.js';
-import { DUE, jobClass, pass, setUpApplications, sleep, UTC } from '../../support/job-application.js';
+import { DUE, jobClass, pass, setUpApplications, sleep, UTC } from '../../support/locks/job-application.js';
 
 const world = setUpApplications();
 const NAME = 'Billing.bill';

@@ -1,7 +1,7 @@
 import { beforeEach } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import * as today from 'nestjs-fenced-lock';
-import { jobClass, MONTHLY, sleep, UTC, type setUpApplications } from '../../support/job-application.js';
+import { jobClass, MONTHLY, sleep, UTC, type setUpApplications } from '../../support/locks/job-application.js';
 
 export const NAME = 'Reports.send';
 

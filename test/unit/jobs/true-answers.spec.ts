@@ -4,7 +4,7 @@ import { WithLock } from 'nestjs-fenced-lock';
 import { jobs } from '../../../lib/cli/job-commands.js';
 import { parseArguments } from '../../../lib/cli/usage.js';
 import { NAME, setUpBilling } from './billing-job.js';
-import { DUE, jobClass, pass, setUpApplications, sleep, UTC } from '../../support/job-application.js';
+import { DUE, jobClass, pass, setUpApplications, sleep, UTC } from '../../support/locks/job-application.js';
 
 const world = setUpApplications();
 const billing = setUpBilling(world);

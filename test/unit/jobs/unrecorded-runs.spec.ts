@@ -3,8 +3,8 @@ import { Cron } from '@nestjs/schedule';
 import { LockUnavailableError, ScheduledTime, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { jobs } from '../../../lib/cli/job-commands.js';
 import { parseArguments } from '../../../lib/cli/usage.js';
-import { DUE, jobClass, pass, passUntil, setUpApplications, UTC } from '../../support/job-application.js';
-import { withMethods } from '../../support/manual-locks.js';
+import { DUE, jobClass, pass, passUntil, setUpApplications, UTC } from '../../support/locks/job-application.js';
+import { withMethods } from '../../support/locks/manual-locks.js';
 import { PHRASES } from '../../support/phrases.js';
 
 const world = setUpApplications();

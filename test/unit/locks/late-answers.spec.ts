@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { manualLocks, watch } from '../../support/manual-locks.js';
+import { manualLocks, watch } from '../../support/locks/manual-locks.js';
 
 describe('An answer that comes too late', () => {
   it('frees the key that a reader has got after it gave up', async () => {

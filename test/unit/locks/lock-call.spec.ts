@@ -3,7 +3,7 @@ import { LockBusyError, LockOptionsError, LockReentryError, LockUnavailableError
 import { pause } from '../../../lib/common/promises.js';
 import { LockManager } from '../../../lib/manager/lock-manager.js';
 import { MemoryStore } from '../../../lib/stores/memory.store.js';
-import { manualLocks, steal, watch, withMethods } from '../../support/manual-locks.js';
+import { manualLocks, steal, watch, withMethods } from '../../support/locks/manual-locks.js';
 
 it('A call fails as unavailable if a custom store resolves with no result', async () => {
   const { locks } = manualLocks((memory) => Object.assign(memory, { acquire: async () => undefined as never }));

@@ -4,7 +4,7 @@ import { DeferredStore } from '../../../lib/locks/deferred-store.js';
 import type { Lock } from '../../../lib/locks/lock.js';
 import { LockManager } from '../../../lib/manager/lock-manager.js';
 import { MemoryStore } from '../../../lib/stores/memory.store.js';
-import { withMethods } from '../../support/manual-locks.js';
+import { withMethods } from '../../support/locks/manual-locks.js';
 
 const request = new AsyncLocalStorage<string>();
 

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { withMethods, manualLocks } from '../../support/manual-locks.js';
+import { withMethods, manualLocks } from '../../support/locks/manual-locks.js';
 
 describe('LockManager.health', () => {
   it('returns the health of the store and the number of held locks', async () => {

@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockBusyError, LockLostError, LockOptionsError, LockUnavailableError } from '../../../lib/common/errors.js';
 import { MemoryStore } from '../../../lib/stores/memory.store.js';
-import { manualLocks, steal, withMethods, watch } from '../../support/manual-locks.js';
+import { manualLocks, steal, withMethods, watch } from '../../support/locks/manual-locks.js';
 
 const KEYS = ['a', 'b', 'c'];
 

@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockLostError, LockUnavailableError } from '../../../lib/common/errors.js';
 import type { Lock } from '../../../lib/locks/lock.js';
-import { manualLocks, watch } from '../../support/manual-locks.js';
+import { manualLocks, watch } from '../../support/locks/manual-locks.js';
 
 /** What a holder may rely on of 30 s: a hundredth and 2 ms are left to clocks that differ. */
 const LEASE_MS = 29_698;

@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import type { LockStore } from '../../../lib/stores/lock-store.js';
-import { manualLocks, watch, withMethods } from '../../support/manual-locks.js';
+import { manualLocks, watch, withMethods } from '../../support/locks/manual-locks.js';
 
 /** A store that knows by itself when a lock is gone. `lose` plays that moment. */
 function selfAware() {

@@ -1,7 +1,7 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { LockDoneError, LockLostError, LockOptionsError, LockUnavailableError } from '../../../lib/common/errors.js';
 import { LockManager } from '../../../lib/manager/lock-manager.js';
-import { manualLocks, watch, withMethods } from '../../support/manual-locks.js';
+import { manualLocks, watch, withMethods } from '../../support/locks/manual-locks.js';
 import { eventually } from '../../support/eventually.js';
 
 const ONCE = { once: 'users' };

@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { LockReentryError } from '../../../lib/common/errors.js';
-import { manualLocks, watch } from '../../support/manual-locks.js';
+import { manualLocks, watch } from '../../support/locks/manual-locks.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 
 const SHARE = { reentrant: true } as const;

@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockLostError, LockUnavailableError } from '../../../lib/common/errors.js';
 import { pause } from '../../../lib/common/promises.js';
-import { manualLocks, steal, watch, withMethods } from '../../support/manual-locks.js';
+import { manualLocks, steal, watch, withMethods } from '../../support/locks/manual-locks.js';
 
 const TTL_MS = 30_000;
 const LEASE_MS = 29_698;

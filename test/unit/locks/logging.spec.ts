@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { inspect } from 'node:util';
 import type { Lock } from '../../../lib/locks/lock.js';
 import { LockManager } from '../../../lib/manager/lock-manager.js';
-import { manualLocks, steal } from '../../support/manual-locks.js';
+import { manualLocks, steal } from '../../support/locks/manual-locks.js';
 
 /** A manager that also holds the key `other`, and has the values that an application gets for the key `own`. */
 function setUp() {

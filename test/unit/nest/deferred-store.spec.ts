@@ -9,7 +9,7 @@ import {
   type LockStore,
 } from 'nestjs-fenced-lock';
 import { RevocableStore } from '../../../lib/testing/test-locks.js';
-import { withMethods } from '../../support/manual-locks.js';
+import { withMethods } from '../../support/locks/manual-locks.js';
 
 async function create(connect: () => LockStore = () => new MemoryStore()) {
   const open = jest.fn(async () => connect());

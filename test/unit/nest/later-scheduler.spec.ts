@@ -8,7 +8,7 @@ import { AsyncResource } from 'node:async_hooks';
 import { DistributedLockModule, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
 import { currentTick } from '../../../lib/jobs/job.js';
 import { SchedulerObserver } from '../../../lib/nest/internals/scheduler.js';
-import { cacheCronSearches } from '../../support/cron-cache.js';
+import { cacheCronSearches } from '../../support/locks/cron-cache.js';
 import { PHRASES } from '../../support/phrases.js';
 
 cacheCronSearches();

@@ -13,7 +13,7 @@ import {
   type LockError,
 } from 'nestjs-fenced-lock';
 import { lastValueFrom, type Observable } from 'rxjs';
-import { lockLostError } from '../../support/lock-lost-error.js';
+import { lockLostError } from '../../support/locks/lock-lost-error.js';
 
 Logger.overrideLogger(false);
 

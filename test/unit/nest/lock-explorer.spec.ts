@@ -14,7 +14,7 @@ import {
   WithLock,
 } from 'nestjs-fenced-lock';
 import { LockingTestingModule } from 'nestjs-fenced-lock/testing';
-import { withMethods } from '../../support/manual-locks.js';
+import { withMethods } from '../../support/locks/manual-locks.js';
 
 async function started(
   providers: Provider[],

@@ -5,8 +5,8 @@ import { Test } from '@nestjs/testing';
 import { CronJob, CronTime } from 'cron';
 import { DistributedLockModule, LockManager, MemoryStore, WithLock, type LockDefaults } from 'nestjs-fenced-lock';
 import { tickAt } from '../../../lib/nest/internals/cron-job.js';
-import { withMethods } from '../../support/manual-locks.js';
-import { cacheCronSearches } from '../../support/cron-cache.js';
+import { withMethods } from '../../support/locks/manual-locks.js';
+import { cacheCronSearches } from '../../support/locks/cron-cache.js';
 
 cacheCronSearches();
 

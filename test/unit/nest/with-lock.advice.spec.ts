@@ -2,7 +2,7 @@ import 'reflect-metadata';
 import { describe, expect, it } from '@jest/globals';
 import { WithLock, type LockOptions } from '../../../lib/index.js';
 import { managerProperty } from '../../../lib/nest/decorators/inject-lock-manager.decorator.js';
-import { manualLocks } from '../../support/manual-locks.js';
+import { manualLocks } from '../../support/locks/manual-locks.js';
 
 const done = () => 'done';
 const messageOf = (error: Error) => error.message;

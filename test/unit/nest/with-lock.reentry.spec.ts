@@ -4,7 +4,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { concat, firstValueFrom, forkJoin, interval, lastValueFrom, Observable, take } from 'rxjs';
 import { WithLock, type LockOptions } from '../../../lib/index.js';
 import { managerProperty } from '../../../lib/nest/decorators/inject-lock-manager.decorator.js';
-import { manualLocks } from '../../support/manual-locks.js';
+import { manualLocks } from '../../support/locks/manual-locks.js';
 
 const SHARE = { reentrant: true } as const;
 const READER = { mode: 'shared' } as const;

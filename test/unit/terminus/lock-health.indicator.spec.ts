@@ -6,8 +6,8 @@ import { DistributedLockModule, LockManager, MemoryStore } from 'nestjs-fenced-l
 import { LockHealthIndicator, type LockHealthResult } from 'nestjs-fenced-lock/terminus';
 import type { StoreHealth } from '../../../lib/stores/lock-store.js';
 import { eventually } from '../../support/eventually.js';
-import { withMethods } from '../../support/manual-locks.js';
-import { historyOf } from '../../support/job-history.js';
+import { withMethods } from '../../support/locks/manual-locks.js';
+import { historyOf } from '../../support/locks/job-history.js';
 
 /** What a health check may return in terminus 11, which has no status `degraded`. */
 type ResultOfTerminus11 = Record<string, { status: 'up' | 'down' } & Record<string, any>>;

@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { MemoryStore } from '../../../lib/stores/memory.store.js';
 import { FaultyStore, ManualRuntime } from '../../../lib/testing/index.js';
-import { withMethods, watch } from '../../support/manual-locks.js';
+import { withMethods, watch } from '../../support/locks/manual-locks.js';
 
 function setUp() {
   const runtime = new ManualRuntime();

@@ -7,8 +7,8 @@ import { ServerClock } from '../../../lib/stores/support/server-clock.js';
 import { PHRASES } from '../../support/phrases.js';
 import { codeBlocks } from '../../integration/docs/markdown.js';
 import { Snippets } from '../../integration/docs/snippets.js';
-import { steal, withMethods } from '../../support/manual-locks.js';
-import { jobClass, MONTHLY, sleep, UTC } from '../../support/job-application.js';
+import { steal, withMethods } from '../../support/locks/manual-locks.js';
+import { jobClass, MONTHLY, sleep, UTC } from '../../support/locks/job-application.js';
 import { Deployment, type Instance } from './deployment.js';
 import { Prometheus, runPromtool } from './prometheus.js';
 

@@ -12,9 +12,9 @@ import { QuarantineLog } from '../../../lib/stores/redis/node/quarantine-log.js'
 import { toDefaultSettings } from '../../../lib/locks/lock.options.js';
 import { toNodeTimes } from '../../../lib/stores/redis/open-redlock.js';
 import { RedlockStore } from '../../../lib/stores/redis/redlock.store.js';
-import { withMethods } from '../../support/manual-locks.js';
+import { withMethods } from '../../support/locks/manual-locks.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
-import { DUE } from '../../support/job-application.js';
+import { DUE } from '../../support/locks/job-application.js';
 import { promisedNode } from '../../unit/stores/redis/promised.js';
 import { Prometheus } from './prometheus.js';
 

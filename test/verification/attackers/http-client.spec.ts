@@ -22,9 +22,9 @@ import { Redis } from 'ioredis';
 import { DistributedLockModule, LockManager, WithLock } from 'nestjs-fenced-lock';
 import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
-import type { RedisServer } from '../../support/redis-server.js';
+import type { RedisServer } from '../../support/servers/redis-server.js';
 import { deferred, type Deferred } from '../../integration/nest/deferred.js';
-import { RedisFixture, urls } from '../../support/redis-fixture.js';
+import { RedisFixture, urls } from '../../support/servers/redis-fixture.js';
 
 interface Order {
   customer: { id: string };

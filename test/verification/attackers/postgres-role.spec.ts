@@ -5,10 +5,10 @@ import pg from 'pg';
 import { connectPostgres, type PostgresStore } from '../../../lib/stores/postgres/index.js';
 import { lockId } from '../../../lib/stores/postgres/sql/schema.js';
 import { codeBlocks } from '../../integration/docs/markdown.js';
-import { IS_ADVISORY } from '../../support/advisory-locks.js';
-import { ChildProcess } from '../../support/child-process.js';
+import { IS_ADVISORY } from '../../support/clients/advisory-locks.js';
+import { ChildProcess } from '../../support/processes/child-process.js';
 import { eventually } from '../../support/eventually.js';
-import { PostgresServer } from '../../support/postgres-server.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
 
 const TTL_MS = 60_000;
 const CHANNELS = ['distributed_lock_release', 'distributed_lock_force'];

@@ -13,7 +13,7 @@ import {
   MemoryStore,
   WithLock,
 } from 'nestjs-fenced-lock';
-import { PostgresServer } from '../../support/postgres-server.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
 
 /** PostgreSQL reads each of them as the integer 1. */
 const SPELLINGS = ['1', '01', '+1', ' 1', '1 '];

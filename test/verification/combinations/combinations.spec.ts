@@ -1,5 +1,5 @@
 import { expect, it } from '@jest/globals';
-import { inPlainNode } from '../../support/plain-node.js';
+import { inPlainNode } from '../../support/processes/plain-node.js';
 
 const call = inPlainNode<typeof import('./check.js')>(new URL('./check.ts', import.meta.url));
 

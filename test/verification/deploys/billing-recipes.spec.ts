@@ -6,12 +6,12 @@ import pg from 'pg';
 import { codeBlocks } from '../../integration/docs/markdown.js';
 import { Snippets } from '../../integration/docs/snippets.js';
 import { openStore } from '../../stores/fixtures/open-store.js';
-import { ChildProcess } from '../../support/child-process.js';
+import { ChildProcess } from '../../support/processes/child-process.js';
 import { eventually } from '../../support/eventually.js';
-import { on } from '../../support/on-redis.js';
+import { on } from '../../support/clients/on-redis.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
-import { PostgresServer } from '../../support/postgres-server.js';
-import { RedisServer } from '../../support/redis-server.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
 
 const TENANTS = 300;
 const PERIODS = ['2027-01', '2027-02', '2027-03'] as const;

@@ -2,11 +2,11 @@ import { expect, it } from '@jest/globals';
 import { fencingSchemaSql, type LockHealth } from 'nestjs-fenced-lock';
 import pg from 'pg';
 import { Snippets } from '../../integration/docs/snippets.js';
-import { ChildProcess } from '../../support/child-process.js';
+import { ChildProcess } from '../../support/processes/child-process.js';
 import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
-import { PostgresServer } from '../../support/postgres-server.js';
-import { RedisServer } from '../../support/redis-server.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
 import { allIfThorough } from '../../support/thorough.mjs';
 
 const PATIENT = { timeoutMs: 120_000, everyMs: 50 };

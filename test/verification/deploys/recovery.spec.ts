@@ -15,9 +15,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
 import { openStore } from '../../stores/fixtures/open-store.js';
 import { eventually } from '../../support/eventually.js';
-import { PostgresServer } from '../../support/postgres-server.js';
-import { startRedisNodes, stopAll } from '../../support/redis-server.js';
-import { jobClass } from '../../support/job-application.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
+import { startRedisNodes, stopAll } from '../../support/servers/redis-server.js';
+import { jobClass } from '../../support/locks/job-application.js';
 import { allIfThorough } from '../../support/thorough.mjs';
 
 /** The servers have their own clocks, so a day is shortened. */

@@ -2,9 +2,9 @@ import { describe, expect, it } from '@jest/globals';
 import { LockBusyError, LockLostError, LockUnavailableError } from '../../../lib/common/errors.js';
 import type { Lock } from '../../../lib/locks/lock.js';
 import { podName } from '../../../lib/stores/support/owner.js';
-import { on } from '../../support/on-redis.js';
+import { on } from '../../support/clients/on-redis.js';
 import { PHRASES } from '../../support/phrases.js';
-import { setUpRedisNodes, lockName, urls } from '../../support/redis-fixture.js';
+import { setUpRedisNodes, lockName, urls } from '../../support/servers/redis-fixture.js';
 
 const { lab, servers } = setUpRedisNodes();
 

@@ -1,9 +1,9 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import type { Lock } from '../../../lib/locks/lock.js';
 import { PostgresFixture } from '../../stores/fencing/postgres-fixture.js';
-import { ChildProcess } from '../../support/child-process.js';
-import type { RedisServer } from '../../support/redis-server.js';
-import { RedisFixture, urls } from '../../support/redis-fixture.js';
+import { ChildProcess } from '../../support/processes/child-process.js';
+import type { RedisServer } from '../../support/servers/redis-server.js';
+import { RedisFixture, urls } from '../../support/servers/redis-fixture.js';
 import { type Guard, PostgresAccount } from './accounts.js';
 
 const lab = new RedisFixture();

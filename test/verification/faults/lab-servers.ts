@@ -1,11 +1,11 @@
 import { Redis } from 'ioredis';
 import pg from 'pg';
 import { sqlNames } from '../../../lib/stores/postgres/sql/schema.js';
-import { ADVISORY_ID, IS_ADVISORY } from '../../support/advisory-locks.js';
-import { PostgresServer } from '../../support/postgres-server.js';
-import { endQuarantine, startRedisNodes, stopAll, type RedisServer } from '../../support/redis-server.js';
-import { TcpProxy } from '../../support/tcp-proxy.js';
-import { on } from '../../support/on-redis.js';
+import { ADVISORY_ID, IS_ADVISORY } from '../../support/clients/advisory-locks.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
+import { endQuarantine, startRedisNodes, stopAll, type RedisServer } from '../../support/servers/redis-server.js';
+import { TcpProxy } from '../../support/proxies/tcp-proxy.js';
+import { on } from '../../support/clients/on-redis.js';
 import { CLUSTERS, type Cluster, type ClusterName } from './lab/clusters.js';
 
 /** Names in Redis that belong to no lock. */

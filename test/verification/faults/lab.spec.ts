@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { machineTime } from '../../support/machine-time.js';
-import { on } from '../../support/on-redis.js';
+import { machineTime } from '../../support/processes/machine-time.js';
+import { on } from '../../support/clients/on-redis.js';
 import { allIfThorough } from '../../support/thorough.mjs';
 import { adapterOf, TTL_MS } from './lab/adapters.js';
 import { runFault, type Fault } from './lab/fault.js';

@@ -3,9 +3,9 @@ import { Redis } from 'ioredis';
 import { LockBusyError, LockUnavailableError } from '../../../lib/common/errors.js';
 import { FENCE_RETENTION_MS } from '../../../lib/stores/redis/node/lua.js';
 import { eventually } from '../../support/eventually.js';
-import type { RedisServer } from '../../support/redis-server.js';
-import type { TcpProxy } from '../../support/tcp-proxy.js';
-import { on } from '../../support/on-redis.js';
+import type { RedisServer } from '../../support/servers/redis-server.js';
+import type { TcpProxy } from '../../support/proxies/tcp-proxy.js';
+import { on } from '../../support/clients/on-redis.js';
 import {
   fenceName,
   fences,
@@ -15,7 +15,7 @@ import {
   pttls,
   renewed,
   urls,
-} from '../../support/redis-fixture.js';
+} from '../../support/servers/redis-fixture.js';
 
 const { lab, servers } = setUpRedisNodes();
 const NONE = [null, null, null];

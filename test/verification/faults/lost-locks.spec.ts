@@ -4,10 +4,10 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { LockLostError } from '../../../lib/common/errors.js';
-import { ChildProcess } from '../../support/child-process.js';
+import { ChildProcess } from '../../support/processes/child-process.js';
 import { eventually } from '../../support/eventually.js';
 import { RedisAccount } from './accounts.js';
-import { abortedAt, setUpRedisNodes, owners, urls } from '../../support/redis-fixture.js';
+import { abortedAt, setUpRedisNodes, owners, urls } from '../../support/servers/redis-fixture.js';
 
 const { lab, servers } = setUpRedisNodes();
 

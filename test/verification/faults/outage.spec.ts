@@ -3,10 +3,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { LockManager } from '../../../lib/manager/lock-manager.js';
 import type { Lock } from '../../../lib/locks/lock.js';
 import { eventually } from '../../support/eventually.js';
-import type { RedisServer } from '../../support/redis-server.js';
-import type { TcpProxy } from '../../support/tcp-proxy.js';
-import { on } from '../../support/on-redis.js';
-import { setUpRedisNodes, lockName, owners, urls, RequestRecorder } from '../../support/redis-fixture.js';
+import type { RedisServer } from '../../support/servers/redis-server.js';
+import type { TcpProxy } from '../../support/proxies/tcp-proxy.js';
+import { on } from '../../support/clients/on-redis.js';
+import { setUpRedisNodes, lockName, owners, urls, RequestRecorder } from '../../support/servers/redis-fixture.js';
 
 /** Shorter than the default, because each test waits for it, but long enough for the healthy nodes on a busy machine. */
 const NODE_TIMEOUT_MS = 500;

@@ -1,10 +1,10 @@
 import { afterEach, describe, expect, it } from '@jest/globals';
-import { ChildProcess } from '../../support/child-process.js';
+import { ChildProcess } from '../../support/processes/child-process.js';
 import { eventually } from '../../support/eventually.js';
-import { freePort } from '../../support/free-port.js';
-import type { RedisServer } from '../../support/redis-server.js';
+import { freePort } from '../../support/servers/free-port.js';
+import type { RedisServer } from '../../support/servers/redis-server.js';
 import type { Instruction } from './fixtures/worker.js';
-import { setUpRedisNodes, owners, urls } from '../../support/redis-fixture.js';
+import { setUpRedisNodes, owners, urls } from '../../support/servers/redis-fixture.js';
 
 const SUCCESS = { code: 0, signal: null };
 const { lab, servers } = setUpRedisNodes();

@@ -1,8 +1,8 @@
 import { afterEach, describe, expect, it } from '@jest/globals';
-import type { ManagedProcess } from '../../support/managed-process.js';
-import { startTypeScript } from '../../support/child-process.js';
+import type { ManagedProcess } from '../../support/processes/managed-process.js';
+import { startTypeScript } from '../../support/processes/child-process.js';
 import { PHRASES } from '../../support/phrases.js';
-import { setUpRedisNodes, urls } from '../../support/redis-fixture.js';
+import { setUpRedisNodes, urls } from '../../support/servers/redis-fixture.js';
 
 const JOBS = ['Jobs.bill', 'Jobs.report'];
 const { servers } = setUpRedisNodes();

@@ -1,11 +1,11 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { Agent, get } from 'node:http';
-import { ChildProcess } from '../../support/child-process.js';
+import { ChildProcess } from '../../support/processes/child-process.js';
 import { eventually } from '../../support/eventually.js';
-import { freePort } from '../../support/free-port.js';
-import type { RedisServer } from '../../support/redis-server.js';
+import { freePort } from '../../support/servers/free-port.js';
+import type { RedisServer } from '../../support/servers/redis-server.js';
 import type { Instruction, Report } from './fixtures/shop.js';
-import { RedisFixture, urls } from '../../support/redis-fixture.js';
+import { RedisFixture, urls } from '../../support/servers/redis-fixture.js';
 
 const SUCCESS = { code: 0, signal: null };
 /** Nest sends the signal again after it has closed the application. */

@@ -2,8 +2,8 @@ import { describe, expect, it } from '@jest/globals';
 import { LockManager } from '../../../lib/manager/lock-manager.js';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
 import { eventually } from '../../support/eventually.js';
-import type { TcpProxy } from '../../support/tcp-proxy.js';
-import { setUpRedisNodes, renewed, urls } from '../../support/redis-fixture.js';
+import type { TcpProxy } from '../../support/proxies/tcp-proxy.js';
+import { setUpRedisNodes, renewed, urls } from '../../support/servers/redis-fixture.js';
 
 const { lab, servers } = setUpRedisNodes();
 

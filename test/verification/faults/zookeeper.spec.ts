@@ -1,8 +1,13 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
-import { ChildProcess } from '../../support/child-process.js';
-import { machineTime } from '../../support/machine-time.js';
-import { findLeader, startZooKeeper, stopZooKeeper, type ZooKeeperServer } from '../../support/zookeeper-server.js';
-import { TcpProxy } from '../../support/tcp-proxy.js';
+import { ChildProcess } from '../../support/processes/child-process.js';
+import { machineTime } from '../../support/processes/machine-time.js';
+import {
+  findLeader,
+  startZooKeeper,
+  stopZooKeeper,
+  type ZooKeeperServer,
+} from '../../support/servers/zookeeper-server.js';
+import { TcpProxy } from '../../support/proxies/tcp-proxy.js';
 import type { Instruction, Report } from './fixtures/zookeeper-worker.js';
 
 let servers: ZooKeeperServer[] = [];

@@ -1,9 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { validityMs } from '../../../lib/common/deadline.js';
-import { ChildProcess } from '../../support/child-process.js';
-import { machineTime } from '../../support/machine-time.js';
-import { PostgresServer } from '../../support/postgres-server.js';
-import { startRedisNodes, stopAll, type RedisServer } from '../../support/redis-server.js';
+import { ChildProcess } from '../../support/processes/child-process.js';
+import { machineTime } from '../../support/processes/machine-time.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
+import { startRedisNodes, stopAll, type RedisServer } from '../../support/servers/redis-server.js';
 import { Prng } from '../simulation/prng.js';
 import { type Operation, violations } from './checker.js';
 import type { Message, WorkerSettings } from './worker.js';

@@ -3,12 +3,12 @@ import type { LockHealth } from 'nestjs-fenced-lock';
 import { podName } from '../../../lib/stores/support/owner.js';
 import { PHRASES } from '../../support/phrases.js';
 import { findFaketime } from '../../../scripts/find-servers.mjs';
-import { startTypeScript } from '../../support/child-process.js';
+import { startTypeScript } from '../../support/processes/child-process.js';
 import { eventually } from '../../support/eventually.js';
-import type { ManagedProcess } from '../../support/managed-process.js';
-import { on } from '../../support/on-redis.js';
-import { address, urls } from '../../support/redis-fixture.js';
-import { startRedisNodes, stopAll, type RedisServer } from '../../support/redis-server.js';
+import type { ManagedProcess } from '../../support/processes/managed-process.js';
+import { on } from '../../support/clients/on-redis.js';
+import { address, urls } from '../../support/servers/redis-fixture.js';
+import { startRedisNodes, stopAll, type RedisServer } from '../../support/servers/redis-server.js';
 
 const CLOCK_5_MIN_AHEAD = { LD_PRELOAD: findFaketime(), FAKETIME: '+300', FAKETIME_DONT_FAKE_MONOTONIC: '1' };
 const TIME = String.raw`\d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC`;

@@ -1,10 +1,10 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { findFaketime } from '../../../scripts/find-servers.mjs';
-import { startTypeScript } from '../../support/child-process.js';
+import { startTypeScript } from '../../support/processes/child-process.js';
 import { eventually } from '../../support/eventually.js';
-import type { ManagedProcess } from '../../support/managed-process.js';
-import { PostgresServer } from '../../support/postgres-server.js';
-import { startRedisNodes, stopAll } from '../../support/redis-server.js';
+import type { ManagedProcess } from '../../support/processes/managed-process.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
+import { startRedisNodes, stopAll } from '../../support/servers/redis-server.js';
 import { allIfThorough } from '../../support/thorough.mjs';
 
 const INSTANCES = 15;

@@ -1,5 +1,5 @@
 import { expect, it } from '@jest/globals';
-import { ChildProcess } from '../../support/child-process.js';
+import { ChildProcess } from '../../support/processes/child-process.js';
 import type { TimeZonesResult } from './time-zones.js';
 
 const TIMEOUT_MS = 600_000;

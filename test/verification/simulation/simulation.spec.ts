@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { inPlainNode } from '../../support/plain-node.js';
+import { inPlainNode } from '../../support/processes/plain-node.js';
 import { IS_THOROUGH } from '../../support/thorough.mjs';
 import type { RunResult } from './campaign.js';
 import * as failover from './failover/scenarios.js';

@@ -1,8 +1,8 @@
 import { Redis } from 'ioredis';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ChildProcess } from '../../support/child-process.js';
+import { ChildProcess } from '../../support/processes/child-process.js';
 import { eventually } from '../../support/eventually.js';
-import { startRedisNodes, stopAll } from '../../support/redis-server.js';
+import { startRedisNodes, stopAll } from '../../support/servers/redis-server.js';
 import { Prng } from '../simulation/prng.js';
 import { audit, type HoldRecord } from './audit.js';
 import type { ContenderSettings } from './contender.js';

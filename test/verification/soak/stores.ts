@@ -3,9 +3,9 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
-import { on } from '../../support/on-redis.js';
-import { PostgresServer } from '../../support/postgres-server.js';
-import { startRedisNodes, stopAll, type RedisServer } from '../../support/redis-server.js';
+import { on } from '../../support/clients/on-redis.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
+import { startRedisNodes, stopAll, type RedisServer } from '../../support/servers/redis-server.js';
 import type { Prng } from '../simulation/prng.js';
 import type { StoreSettings } from './contender.js';
 

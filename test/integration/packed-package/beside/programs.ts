@@ -1,9 +1,9 @@
 import { transformFile } from '@swc/core';
 import { cp, readdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { ManagedProcess } from '../../../support/managed-process.js';
+import { ManagedProcess } from '../../../support/processes/managed-process.js';
 import { onTestFinished } from '../../../support/on-test-finished.js';
-import { swcOptions } from '../../../support/swc-options.mjs';
+import { swcOptions } from '../../../support/processes/swc-options.mjs';
 import { npmInstall, packedTarball } from '../application.js';
 import { installNode, NODE_VERSIONS } from '../node-versions.js';
 import { root } from '../run-command.js';

@@ -5,12 +5,12 @@ import { randomUUID } from 'node:crypto';
 import { mkdtemp } from 'node:fs/promises';
 import { join } from 'node:path';
 import { findNatsServer } from '../../../../scripts/find-servers.mjs';
-import type { Broker } from '../../../support/brokers.js';
+import type { Broker } from '../../../support/servers/brokers.js';
 import { eventually } from '../../../support/eventually.js';
-import { freePort } from '../../../support/free-port.js';
-import { ManagedProcess } from '../../../support/managed-process.js';
+import { freePort } from '../../../support/servers/free-port.js';
+import { ManagedProcess } from '../../../support/processes/managed-process.js';
 import { onTestFinished } from '../../../support/on-test-finished.js';
-import { runFolder } from '../../../support/once-per-run.js';
+import { runFolder } from '../../../support/jest/once-per-run.js';
 
 /** The sender's side of a new queue. */
 export interface Queue {

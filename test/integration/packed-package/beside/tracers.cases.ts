@@ -3,7 +3,7 @@ import type { LockManager } from 'nestjs-fenced-lock';
 import { get } from 'node:http';
 import { text } from 'node:stream/consumers';
 import { eventually } from '../../../support/eventually.js';
-import { freePort } from '../../../support/free-port.js';
+import { freePort } from '../../../support/servers/free-port.js';
 import { allIfThorough } from '../../../support/thorough.mjs';
 import { headersOf, readDatadog, readOtlp, readPino, readSentry, startCollector } from './collector.js';
 import type { Entry, Export } from './collector.js';

@@ -1,6 +1,6 @@
 import { afterAll, describe, expect, it } from '@jest/globals';
 import type { LockManager } from 'nestjs-fenced-lock';
-import { startRabbitMq, type Broker } from '../../../support/brokers.js';
+import { startRabbitMq, type Broker } from '../../../support/servers/brokers.js';
 import { eventually } from '../../../support/eventually.js';
 import { allIfThorough, onlyIfThorough } from '../../../support/thorough.mjs';
 import { Instance, type Program } from './programs.js';

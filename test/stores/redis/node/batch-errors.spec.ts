@@ -4,7 +4,7 @@ import { LockScripts } from '../../../../lib/stores/redis/node/lock-scripts.js';
 import { FENCE_RETENTION_MS } from '../../../../lib/stores/redis/node/lua.js';
 import { reasonOf } from '../../../../lib/stores/redis/node/node-errors.js';
 import { onTestFinished } from '../../../support/on-test-finished.js';
-import { setUpRedisNodes } from '../../../support/redis-fixture.js';
+import { setUpRedisNodes } from '../../../support/servers/redis-fixture.js';
 
 const { servers } = setUpRedisNodes();
 

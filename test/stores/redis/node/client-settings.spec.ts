@@ -8,7 +8,7 @@ import type { RenewalRequest } from '../../../../lib/stores/lock-store.js';
 import { connectRedis } from '../../../../lib/stores/redis/connect-redis.js';
 import type { RedisClient } from '../../../../lib/stores/redis/redis-client.js';
 import { eventually } from '../../../support/eventually.js';
-import { startRedisNodes, stopAll, type RedisServer } from '../../../support/redis-server.js';
+import { startRedisNodes, stopAll, type RedisServer } from '../../../support/servers/redis-server.js';
 
 const TTL_MS = 600_000;
 const HOST = '127.0.0.1';

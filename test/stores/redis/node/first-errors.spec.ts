@@ -5,11 +5,11 @@ import { createServer, type AddressInfo } from 'node:net';
 import { createClient } from 'redis';
 import type { RedisNodeEntry } from '../../../../lib/stores/redis/redis-client.js';
 import { eventually } from '../../../support/eventually.js';
-import { freePort } from '../../../support/free-port.js';
+import { freePort } from '../../../support/servers/free-port.js';
 import { onTestFinished } from '../../../support/on-test-finished.js';
 import { PHRASES } from '../../../support/phrases.js';
-import { RedisFixture } from '../../../support/redis-fixture.js';
-import { RedisServer } from '../../../support/redis-server.js';
+import { RedisFixture } from '../../../support/servers/redis-fixture.js';
+import { RedisServer } from '../../../support/servers/redis-server.js';
 
 describe('The first report of a connection to Redis that fails', () => {
   const fixture = new RedisFixture();

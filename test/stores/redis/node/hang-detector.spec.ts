@@ -8,8 +8,8 @@ import type { RedisClient } from '../../../../lib/stores/redis/redis-client.js';
 import { TIMEOUT_STEPS } from '../../../../lib/common/server-timeout.js';
 import { ManualRuntime } from '../../../../lib/testing/manual-runtime.js';
 import { eventually } from '../../../support/eventually.js';
-import { RedisServer } from '../../../support/redis-server.js';
-import { TcpProxy } from '../../../support/tcp-proxy.js';
+import { RedisServer } from '../../../support/servers/redis-server.js';
+import { TcpProxy } from '../../../support/proxies/tcp-proxy.js';
 import { ask as askNode } from '../../../unit/stores/redis/promised.js';
 
 const LONGEST_MS = 5000;

@@ -5,7 +5,7 @@ import { markerName, pushKeyNames } from '../../../../lib/stores/redis/node/key-
 import type { NodeReply, NodeRequest, NodeVerb } from '../../../../lib/stores/redis/node/lock-node.js';
 import { RedisNode } from '../../../../lib/stores/redis/node/redis-node.js';
 import { eventually } from '../../../support/eventually.js';
-import { RedisServer, stopAll } from '../../../support/redis-server.js';
+import { RedisServer, stopAll } from '../../../support/servers/redis-server.js';
 import { Prng } from '../../../verification/simulation/prng.js';
 import { ModelNode } from '../../../verification/simulation/tokens/model-node.js';
 import { ask as askNode } from '../../../unit/stores/redis/promised.js';

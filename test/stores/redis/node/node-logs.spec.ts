@@ -4,8 +4,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { connectRedis } from '../../../../lib/stores/redis/connect-redis.js';
 import type { RedlockStore } from '../../../../lib/stores/redis/redlock.store.js';
 import { eventually } from '../../../support/eventually.js';
-import { on } from '../../../support/on-redis.js';
-import { setUpRedisNodes, urls } from '../../../support/redis-fixture.js';
+import { on } from '../../../support/clients/on-redis.js';
+import { setUpRedisNodes, urls } from '../../../support/servers/redis-fixture.js';
 
 const HOUR_MS = 3_600_000;
 

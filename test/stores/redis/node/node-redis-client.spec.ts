@@ -4,12 +4,12 @@ import { createClient as createClient5 } from 'redis5';
 import { LockOptionsError, LockUnavailableError } from '../../../../lib/common/errors.js';
 import type { RedisNodeEntry } from '../../../../lib/stores/redis/redis-client.js';
 import { eventually } from '../../../support/eventually.js';
-import { NODE_REDIS } from '../../../support/node-redis.js';
-import { on } from '../../../support/on-redis.js';
-import { fences, lockName, owners, RedisFixture } from '../../../support/redis-fixture.js';
-import { RedisMonitor } from '../../../support/redis-monitor.js';
-import type { RedisServer } from '../../../support/redis-server.js';
-import type { TcpProxy } from '../../../support/tcp-proxy.js';
+import { NODE_REDIS } from '../../../support/clients/node-redis.js';
+import { on } from '../../../support/clients/on-redis.js';
+import { fences, lockName, owners, RedisFixture } from '../../../support/servers/redis-fixture.js';
+import { RedisMonitor } from '../../../support/clients/redis-monitor.js';
+import type { RedisServer } from '../../../support/servers/redis-server.js';
+import type { TcpProxy } from '../../../support/proxies/tcp-proxy.js';
 
 const lab = new RedisFixture();
 let server: RedisServer;

@@ -7,12 +7,12 @@ import { checkProtocol } from '../../../../lib/stores/redis/node/preflight.js';
 import type { RedisNodeEntry } from '../../../../lib/stores/redis/redis-client.js';
 import type { RedlockStore } from '../../../../lib/stores/redis/redlock.store.js';
 import { eventually } from '../../../support/eventually.js';
-import { bulk, FakeRedis } from '../../../support/fake-redis.js';
-import { LEAST_RULES, setUser } from '../../../support/least-user.js';
+import { bulk, FakeRedis } from '../../../support/proxies/fake-redis.js';
+import { LEAST_RULES, setUser } from '../../../support/servers/least-user.js';
 import { PHRASES } from '../../../support/phrases.js';
-import { RedisCluster } from '../../../support/redis-cluster.js';
-import { startRedisNodes, stopAll, type RedisServer } from '../../../support/redis-server.js';
-import { TcpProxy } from '../../../support/tcp-proxy.js';
+import { RedisCluster } from '../../../support/servers/redis-cluster.js';
+import { startRedisNodes, stopAll, type RedisServer } from '../../../support/servers/redis-server.js';
+import { TcpProxy } from '../../../support/proxies/tcp-proxy.js';
 
 const TTL_MS = 30_000;
 

@@ -3,7 +3,7 @@ import { Redis } from 'ioredis';
 import type { NodeVerb } from '../../../../lib/stores/redis/node/lock-node.js';
 import { LockScripts } from '../../../../lib/stores/redis/node/lock-scripts.js';
 import { onTestFinished } from '../../../support/on-test-finished.js';
-import { RedisServer, stopAll } from '../../../support/redis-server.js';
+import { RedisServer, stopAll } from '../../../support/servers/redis-server.js';
 import { Prng } from '../../../verification/simulation/prng.js';
 
 /** The unit of all times, so that nothing expires by itself while a test runs. */

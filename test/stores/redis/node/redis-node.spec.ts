@@ -9,10 +9,10 @@ import type { NodeReply, NodeRequest } from '../../../../lib/stores/redis/node/l
 import { QuarantineLog } from '../../../../lib/stores/redis/node/quarantine-log.js';
 import { RedisNode } from '../../../../lib/stores/redis/node/redis-node.js';
 import { eventually } from '../../../support/eventually.js';
-import { expectNoTimers, TimerWatch } from '../../../support/leaks.js';
+import { expectNoTimers, TimerWatch } from '../../../support/processes/leaks.js';
 import { PHRASES } from '../../../support/phrases.js';
-import { RedisServer, stopAll } from '../../../support/redis-server.js';
-import { TcpProxy } from '../../../support/tcp-proxy.js';
+import { RedisServer, stopAll } from '../../../support/servers/redis-server.js';
+import { TcpProxy } from '../../../support/proxies/tcp-proxy.js';
 import { ask as askNode } from '../../../unit/stores/redis/promised.js';
 
 const SLOW = 30_000;

@@ -8,7 +8,7 @@ import { FENCE_RETENTION_MS, READER_SECRET } from '../../../../lib/stores/redis/
 import { checkProtocol, PreflightChecks } from '../../../../lib/stores/redis/node/preflight.js';
 import { RedisNode } from '../../../../lib/stores/redis/node/redis-node.js';
 import { onTestFinished } from '../../../support/on-test-finished.js';
-import { RedisServer, stopAll } from '../../../support/redis-server.js';
+import { RedisServer, stopAll } from '../../../support/servers/redis-server.js';
 import { ask } from '../../../unit/stores/redis/promised.js';
 
 /** Long enough that nothing expires while a test runs. */

@@ -7,9 +7,9 @@ import { connectRedis } from '../../../../lib/stores/redis/connect-redis.js';
 import { createKeyScan } from '../../../../lib/stores/redis/node/key-scan.js';
 import { findMissingPermissions } from '../../../../lib/stores/redis/node/server-probe.js';
 import type { RedisClient } from '../../../../lib/stores/redis/redis-client.js';
-import { AnsweringProxy } from '../../../support/answering-proxy.js';
+import { AnsweringProxy } from '../../../support/proxies/answering-proxy.js';
 import { eventually } from '../../../support/eventually.js';
-import { startRedisNodes, stopAll, type RedisServer } from '../../../support/redis-server.js';
+import { startRedisNodes, stopAll, type RedisServer } from '../../../support/servers/redis-server.js';
 
 const TTL_MS = 600_000;
 const UNEXPECTED = /^(unexpected reply|its client is in a transaction|it does not speak|connection lost|not connected)/;

@@ -5,7 +5,7 @@ import { connectRedis } from '../../../../lib/stores/redis/connect-redis.js';
 import type { RedisNodeEntry } from '../../../../lib/stores/redis/redis-client.js';
 import { eventually } from '../../../support/eventually.js';
 import { onTestFinished } from '../../../support/on-test-finished.js';
-import { RedisServer } from '../../../support/redis-server.js';
+import { RedisServer } from '../../../support/servers/redis-server.js';
 
 async function startServer(...args: string[]): Promise<string> {
   const server = await RedisServer.start({ args });

@@ -6,7 +6,7 @@ import type { NodeReply, NodeRequest, NodeVerb } from '../../../../lib/stores/re
 import { READER_SECRET } from '../../../../lib/stores/redis/node/lua.js';
 import { READERS } from '../../../../lib/stores/redis/node/reader-lua.js';
 import { RedisNode } from '../../../../lib/stores/redis/node/redis-node.js';
-import { RedisServer, stopAll } from '../../../support/redis-server.js';
+import { RedisServer, stopAll } from '../../../support/servers/redis-server.js';
 import { Prng } from '../../../verification/simulation/prng.js';
 import { ModelNode } from '../../../verification/simulation/tokens/model-node.js';
 import { ask } from '../../../unit/stores/redis/promised.js';

@@ -1,12 +1,12 @@
 import { afterEach, describe, expect, it } from '@jest/globals';
 import { releaseChannel } from '../../../../lib/stores/redis/node/key-names.js';
 import { eventually } from '../../../support/eventually.js';
-import { OWN_CONNECTIONS } from '../../../support/node-redis.js';
-import { on } from '../../../support/on-redis.js';
+import { OWN_CONNECTIONS } from '../../../support/clients/node-redis.js';
+import { on } from '../../../support/clients/on-redis.js';
 import { onTestFinished } from '../../../support/on-test-finished.js';
-import { lockName, RedisFixture } from '../../../support/redis-fixture.js';
-import { RedisReplicas, stopReplication, whenReplicated } from '../../../support/redis-replicas.js';
-import type { RedisServer } from '../../../support/redis-server.js';
+import { lockName, RedisFixture } from '../../../support/servers/redis-fixture.js';
+import { RedisReplicas, stopReplication, whenReplicated } from '../../../support/servers/redis-replicas.js';
+import type { RedisServer } from '../../../support/servers/redis-server.js';
 
 const lab = new RedisFixture();
 afterEach(() => lab.reset());

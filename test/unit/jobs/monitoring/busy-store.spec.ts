@@ -1,9 +1,9 @@
 import { expect, it } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import { WithLock, type LockStore } from 'nestjs-fenced-lock';
-import { ArchivingStore } from '../../../support/archiving-store.js';
+import { ArchivingStore } from '../../../support/locks/archiving-store.js';
 import { Prng } from '../../../verification/simulation/prng.js';
-import { jobClass, pass, setUpApplications, sleep, UTC } from '../../../support/job-application.js';
+import { jobClass, pass, setUpApplications, sleep, UTC } from '../../../support/locks/job-application.js';
 
 const world = setUpApplications();
 const DELAYED = ['acquire', 'release', 'markDone', 'isDone', 'inspect', 'readLogs', 'replace', 'add', 'read'];

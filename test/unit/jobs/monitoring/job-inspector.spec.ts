@@ -3,7 +3,7 @@ import { Cron } from '@nestjs/schedule';
 import { LockManager, WithLock } from 'nestjs-fenced-lock';
 import { encodeRecord, isRecordLog } from '../../../../lib/jobs/storage/record-format.js';
 import { readRecord } from '../../../../lib/jobs/storage/stored-jobs.js';
-import { DUE, jobClass, pass, setUpApplications, UTC } from '../../../support/job-application.js';
+import { DUE, jobClass, pass, setUpApplications, UTC } from '../../../support/locks/job-application.js';
 import { DAY, entry, HOUR } from '../record-fixtures.js';
 
 const world = setUpApplications();

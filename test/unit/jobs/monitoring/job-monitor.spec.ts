@@ -5,7 +5,7 @@ import { Test } from '@nestjs/testing';
 import { DistributedLockModule, LockManager, MemoryStore, WithLock, type JobStatus } from 'nestjs-fenced-lock';
 import { FaultyStore } from 'nestjs-fenced-lock/testing';
 import { eventually } from '../../../support/eventually.js';
-import { cacheCronSearches } from '../../../support/cron-cache.js';
+import { cacheCronSearches } from '../../../support/locks/cron-cache.js';
 import { PHRASES } from '../../../support/phrases.js';
 
 cacheCronSearches();

@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockUnavailableError, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { KEY, setUpBilling } from '../billing-job.js';
-import { DUE, pass, setUpApplications } from '../../../support/job-application.js';
+import { DUE, pass, setUpApplications } from '../../../support/locks/job-application.js';
 
 const world = setUpApplications();
 const { starts, errors, start, Retry, holdKey, failOnce, passUntil } = setUpBilling(world);

@@ -5,7 +5,7 @@ import { setImmediate } from 'node:timers/promises';
 import { JobIdentities } from '../../../../lib/jobs/job-identity.js';
 import { JobWarnings } from '../../../../lib/jobs/reporting/job-warnings.js';
 import { PHRASES } from '../../../support/phrases.js';
-import { jobClass, pass, setUpApplications, UTC } from '../../../support/job-application.js';
+import { jobClass, pass, setUpApplications, UTC } from '../../../support/locks/job-application.js';
 
 const world = setUpApplications();
 const HOUR_MS = 3_600_000;

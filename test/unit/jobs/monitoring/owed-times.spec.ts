@@ -5,7 +5,7 @@ import { LockOptionsError, ScheduledTime, WithLock, type WithLockDecoratorOption
 import { formatJobs } from '../../../../lib/cli/job-commands.js';
 import { parseArguments } from '../../../../lib/cli/usage.js';
 import { PHRASES } from '../../../support/phrases.js';
-import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../../support/job-application.js';
+import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../../support/locks/job-application.js';
 
 const world = setUpApplications();
 const { linesWith, start } = world;

@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, it } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import { LockManager, LockUnavailableError, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { PHRASES } from '../../../support/phrases.js';
-import { jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../../support/job-application.js';
+import { jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../../support/locks/job-application.js';
 import { setUpTenants } from '../tenant-loop.js';
 
 const world = setUpApplications();

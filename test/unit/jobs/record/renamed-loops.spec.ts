@@ -7,7 +7,7 @@ import type { Job } from '../../../../lib/jobs/job.js';
 import type { JobRecord, RecordedSchedule } from '../../../../lib/jobs/record/job-record.js';
 import { spanAt } from '../../../../lib/jobs/record/span.js';
 import { isSuperseded } from '../../../../lib/jobs/record/renamed-loops.js';
-import { DUE, jobClass, passUntil, setUpApplications, sleep, UTC } from '../../../support/job-application.js';
+import { DUE, jobClass, passUntil, setUpApplications, sleep, UTC } from '../../../support/locks/job-application.js';
 import { DAY, entry, HOUR, record, schedule, T } from '../record-fixtures.js';
 
 const world = setUpApplications();

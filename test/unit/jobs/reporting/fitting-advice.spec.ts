@@ -1,6 +1,6 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { HANGING_ADVICE } from '../../../../lib/jobs/hanging-advice.js';
-import { DUE, MONTHLY, pass } from '../../../support/job-application.js';
+import { DUE, MONTHLY, pass } from '../../../support/locks/job-application.js';
 import { cronJob, EACH_MINUTE, passUntil, readJobs, readLog, work, world } from './advice/operator.js';
 import { jobs } from '../../../../lib/cli/job-commands.js';
 import { parseArguments } from '../../../../lib/cli/usage.js';

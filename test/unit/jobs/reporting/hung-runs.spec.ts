@@ -5,7 +5,7 @@ import { jobs } from '../../../../lib/cli/job-commands.js';
 import { release } from '../../../../lib/cli/lock-commands.js';
 import { parseArguments } from '../../../../lib/cli/usage.js';
 import { PHRASES } from '../../../support/phrases.js';
-import { DUE, jobClass, pass, UTC } from '../../../support/job-application.js';
+import { DUE, jobClass, pass, UTC } from '../../../support/locks/job-application.js';
 import { follow, KEY, NAME, passUntil, run, world, type Instance } from './advice/operator.js';
 
 const RESOLVE_FIRST = ['jobs', NAME, '--resolve', '--at', DUE.toISOString()];

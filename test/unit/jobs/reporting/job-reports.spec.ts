@@ -3,7 +3,7 @@ import { Cron, Interval, SchedulerRegistry, type CronOptions } from '@nestjs/sch
 import { LockManager, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { SchedulerObserver } from '../../../../lib/nest/internals/scheduler.js';
 import { PHRASES } from '../../../support/phrases.js';
-import { jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../../support/job-application.js';
+import { jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../../support/locks/job-application.js';
 
 const world = setUpApplications();
 const { start, linesWith } = world;

@@ -8,7 +8,7 @@ import { emptyRecord } from '../../../../lib/jobs/record/job-record.js';
 import { merge } from '../../../../lib/jobs/record/record-merge.js';
 import { longestDurationOf, measured } from '../../../../lib/jobs/record/run-durations.js';
 import { decodeRecord, encodeRecord } from '../../../../lib/jobs/storage/record-format.js';
-import { DUE, jobClass, passUntil, setUpApplications, sleep, UTC } from '../../../support/job-application.js';
+import { DUE, jobClass, passUntil, setUpApplications, sleep, UTC } from '../../../support/locks/job-application.js';
 
 const world = setUpApplications();
 const MINUTE_MS = 60_000;

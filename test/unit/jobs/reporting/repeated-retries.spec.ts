@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { DUE, pass } from '../../../support/job-application.js';
+import { DUE, pass } from '../../../support/locks/job-application.js';
 import { cronJob, follow, NAME, passUntil, PERIOD_MS, RARE, run, work, world } from './advice/operator.js';
 
 const WARNING = 'already completed this time';

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { DUE, pass } from '../../../support/job-application.js';
+import { DUE, pass } from '../../../support/locks/job-application.js';
 import { cronJob, EACH_MINUTE, expectEnd, NAME, passUntil, run, stopAll, work, world } from './advice/operator.js';
 
 const toText = (minute: number) => new Date(Number(DUE) + minute * 60_000).toISOString();

@@ -4,7 +4,7 @@ import { jobs } from '../../../../lib/cli/job-commands.js';
 import { parseArguments } from '../../../../lib/cli/usage.js';
 import { toJobRow } from '../../../../lib/dashboard/job-row.js';
 import { problemOf } from '../../../../lib/dashboard/page/job-problem.js';
-import { MONTHLY, pass } from '../../../support/job-application.js';
+import { MONTHLY, pass } from '../../../support/locks/job-application.js';
 import { setUpTenants } from '../tenant-loop.js';
 import { alertsOf, cronJob, expectEnd, follow, NAME, readLog, work, world, type Instance } from './advice/operator.js';
 

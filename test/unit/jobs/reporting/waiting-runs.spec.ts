@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { jobs } from '../../../../lib/cli/job-commands.js';
 import { parseArguments } from '../../../../lib/cli/usage.js';
 import { PHRASES } from '../../../support/phrases.js';
-import { DUE, pass } from '../../../support/job-application.js';
+import { DUE, pass } from '../../../support/locks/job-application.js';
 import { cronJob, follow, NAME, passUntil, PERIOD_MS, RARE, run, work, world } from './advice/operator.js';
 
 const startInstance = () => world.start(cronJob(RARE, { catchUp: { within: '1d', times: 'all', retryErrors: true } }));

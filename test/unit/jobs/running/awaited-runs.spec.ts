@@ -9,7 +9,7 @@ import {
   type Lock,
   type WithLockDecoratorOptions,
 } from 'nestjs-fenced-lock';
-import { jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../../support/job-application.js';
+import { jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../../support/locks/job-application.js';
 
 const world = setUpApplications();
 const cron = Cron(MONTHLY, { ...UTC, waitForCompletion: true });

@@ -3,7 +3,7 @@ import type { WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { markName } from '../../../../lib/jobs/job-identity.js';
 import { setUpBilling } from '../billing-job.js';
 import { NAME, setUpInvoices, type Call } from '../invoice-loop.js';
-import { DUE, pass, setUpApplications, sleep } from '../../../support/job-application.js';
+import { DUE, pass, setUpApplications, sleep } from '../../../support/locks/job-application.js';
 import { DAY, MINUTE } from '../record-fixtures.js';
 
 const world = setUpApplications();

@@ -3,7 +3,7 @@ import { Cron } from '@nestjs/schedule';
 import { LockSignal, ScheduledTime, WithLock } from 'nestjs-fenced-lock';
 import { formatRuns } from '../../../../lib/cli/job-commands.js';
 import { PHRASES } from '../../../support/phrases.js';
-import { DUE, jobClass, pass, setUpApplications, sleep, UTC } from '../../../support/job-application.js';
+import { DUE, jobClass, pass, setUpApplications, sleep, UTC } from '../../../support/locks/job-application.js';
 
 const world = setUpApplications();
 const { start, linesWith } = world;

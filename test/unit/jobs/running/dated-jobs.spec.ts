@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import { WithLock } from 'nestjs-fenced-lock';
-import { DUE, jobClass, pass, sleep } from '../../../support/job-application.js';
+import { DUE, jobClass, pass, sleep } from '../../../support/locks/job-application.js';
 import { run, world } from '../reporting/advice/operator.js';
 
 async function start(send: () => Promise<unknown>, delayMs: number) {

@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import { LockShutdownError, ScheduledTime, WithLock } from 'nestjs-fenced-lock';
 import { KEY, NAME, setUpBilling } from '../billing-job.js';
-import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../../support/job-application.js';
+import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../../support/locks/job-application.js';
 
 const world = setUpApplications();
 const { starts, start, incomplete, workUntilAborted, errors, Retry, holdKey, fail } = setUpBilling(world);

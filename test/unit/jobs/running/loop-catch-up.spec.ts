@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import type { WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { NAME, setUpInvoices, type Call } from '../invoice-loop.js';
-import { pass, setUpApplications, sleep } from '../../../support/job-application.js';
+import { pass, setUpApplications, sleep } from '../../../support/locks/job-application.js';
 import { DAY } from '../record-fixtures.js';
 
 const world = setUpApplications();

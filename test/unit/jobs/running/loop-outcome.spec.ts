@@ -4,7 +4,7 @@ import { CronJob } from 'cron';
 import { WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { jobs } from '../../../../lib/cli/job-commands.js';
 import type { CliArguments } from '../../../../lib/cli/usage.js';
-import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../../support/job-application.js';
+import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../../support/locks/job-application.js';
 
 const world = setUpApplications();
 const { linesWith } = world;

@@ -3,7 +3,7 @@ import { jobs } from '../../../../lib/cli/job-commands.js';
 import { parseArguments } from '../../../../lib/cli/usage.js';
 import { toJobRow } from '../../../../lib/dashboard/job-row.js';
 import { PHRASES } from '../../../support/phrases.js';
-import { DUE, pass, setUpApplications, sleep } from '../../../support/job-application.js';
+import { DUE, pass, setUpApplications, sleep } from '../../../support/locks/job-application.js';
 import { NAME, setUpTenants } from '../tenant-loop.js';
 
 const world = setUpApplications();

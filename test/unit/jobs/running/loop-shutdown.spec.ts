@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { setUpInvoices, type Call } from '../invoice-loop.js';
-import { pass, setUpApplications, sleep } from '../../../support/job-application.js';
+import { pass, setUpApplications, sleep } from '../../../support/locks/job-application.js';
 import { DAY } from '../record-fixtures.js';
 
 const world = setUpApplications();

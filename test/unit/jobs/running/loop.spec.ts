@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { Cron, Interval } from '@nestjs/schedule';
 import { LockManager, WithLock } from 'nestjs-fenced-lock';
 import { NAME, setUpInvoices, type Call, type LoopOptions } from '../invoice-loop.js';
-import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../../support/job-application.js';
+import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../../support/locks/job-application.js';
 import { DAILY } from '../record-fixtures.js';
 
 const world = setUpApplications();

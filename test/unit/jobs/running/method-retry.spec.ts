@@ -3,7 +3,7 @@ import { LockBusyError } from 'nestjs-fenced-lock';
 import { toUnavailableError } from '../../../../lib/common/errors.js';
 import { markName } from '../../../../lib/jobs/job-identity.js';
 import { KEY, NAME, setUpBilling, type Work } from '../billing-job.js';
-import { DUE, pass, setUpApplications } from '../../../support/job-application.js';
+import { DUE, pass, setUpApplications } from '../../../support/locks/job-application.js';
 
 const world = setUpApplications();
 const { starts, errors, start, Retry, incomplete, holdKey, failOnce, workUntilAborted, passUntil } =

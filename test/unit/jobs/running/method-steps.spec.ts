@@ -11,7 +11,7 @@ import {
 } from 'nestjs-fenced-lock';
 import { markName } from '../../../../lib/jobs/job-identity.js';
 import { KEY, NAME, setUpBilling, type Work } from '../billing-job.js';
-import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../../support/job-application.js';
+import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../../support/locks/job-application.js';
 import { DAY, HOUR } from '../record-fixtures.js';
 
 const world = setUpApplications();

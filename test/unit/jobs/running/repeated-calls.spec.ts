@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import { CurrentLock, WithLock, type Lock } from 'nestjs-fenced-lock';
 import { NAME, setUpInvoices, type Call } from '../invoice-loop.js';
-import { jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../../support/job-application.js';
+import { jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../../support/locks/job-application.js';
 
 const world = setUpApplications();
 const { started, startLoop, status } = setUpInvoices(world);

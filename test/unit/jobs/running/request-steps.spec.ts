@@ -4,7 +4,7 @@ import { LockManager, WithLock } from 'nestjs-fenced-lock';
 import { markName } from '../../../../lib/jobs/job-identity.js';
 import { KEY, NAME, setUpBilling, type Work } from '../billing-job.js';
 import { setUpInvoices } from '../invoice-loop.js';
-import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../../support/job-application.js';
+import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../../support/locks/job-application.js';
 
 const world = setUpApplications();
 const { starts, start, fail, passUntil } = setUpBilling(world);

@@ -6,7 +6,7 @@ import { Test } from '@nestjs/testing';
 import { CronJob } from 'cron';
 import { DistributedLockModule, MemoryStore, WithLock, type LockStore } from 'nestjs-fenced-lock';
 import { FaultyStore } from 'nestjs-fenced-lock/testing';
-import { cacheCronSearches } from '../../../support/cron-cache.js';
+import { cacheCronSearches } from '../../../support/locks/cron-cache.js';
 import { PHRASES } from '../../../support/phrases.js';
 
 cacheCronSearches();

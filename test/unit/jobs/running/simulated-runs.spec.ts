@@ -11,7 +11,7 @@ import { LockingTestingModule, TestLocks } from 'nestjs-fenced-lock/testing';
 import { systemRuntime } from '../../../../lib/common/runtime.js';
 import { setUpBilling } from '../billing-job.js';
 import { NAME, setUpInvoices } from '../invoice-loop.js';
-import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../../support/job-application.js';
+import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../../support/locks/job-application.js';
 import { DAY } from '../record-fixtures.js';
 
 const world = setUpApplications();

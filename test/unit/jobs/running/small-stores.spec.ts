@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { setUpBilling } from '../billing-job.js';
 import { setUpInvoices } from '../invoice-loop.js';
-import { DUE, pass, setUpApplications, sleep } from '../../../support/job-application.js';
+import { DUE, pass, setUpApplications, sleep } from '../../../support/locks/job-application.js';
 
 const world = setUpApplications();
 const { startLoop, status } = setUpInvoices(world);

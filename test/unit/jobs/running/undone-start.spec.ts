@@ -1,7 +1,7 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { Cron, Interval } from '@nestjs/schedule';
 import { LockManager, ScheduledTime, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
-import { DUE, jobClass, MONTHLY, pass, setUpApplications, UTC } from '../../../support/job-application.js';
+import { DUE, jobClass, MONTHLY, pass, setUpApplications, UTC } from '../../../support/locks/job-application.js';
 import { KEY, NAME, setUpBilling } from '../billing-job.js';
 import { setUpInvoices } from '../invoice-loop.js';
 

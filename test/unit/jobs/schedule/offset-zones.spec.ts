@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Cron, type CronOptions } from '@nestjs/schedule';
 import * as today from 'nestjs-fenced-lock';
-import { DUE, jobClass, pass, passUntil, setUpApplications } from '../../../support/job-application.js';
+import { DUE, jobClass, pass, passUntil, setUpApplications } from '../../../support/locks/job-application.js';
 
 const world = setUpApplications();
 const HOUR_MS = 3_600_000;

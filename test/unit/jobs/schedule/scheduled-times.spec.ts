@@ -3,7 +3,15 @@ import { CronTime } from 'cron';
 import { MemoryStore, ScheduledTime, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { PHRASES } from '../../../support/phrases.js';
-import { DUE, jobClass, pass, passUntil, setUpApplications, sleep, UTC } from '../../../support/job-application.js';
+import {
+  DUE,
+  jobClass,
+  pass,
+  passUntil,
+  setUpApplications,
+  sleep,
+  UTC,
+} from '../../../support/locks/job-application.js';
 
 const world = setUpApplications();
 const { start, linesWith } = world;

@@ -3,8 +3,8 @@ import { Cron } from '@nestjs/schedule';
 import { LockManager, WithLock } from 'nestjs-fenced-lock';
 import { jobs } from '../../../../lib/cli/job-commands.js';
 import { parseArguments } from '../../../../lib/cli/usage.js';
-import { ArchivingStore } from '../../../support/archiving-store.js';
-import { jobClass, MONTHLY, pass, setUpApplications, UTC } from '../../../support/job-application.js';
+import { ArchivingStore } from '../../../support/locks/archiving-store.js';
+import { jobClass, MONTHLY, pass, setUpApplications, UTC } from '../../../support/locks/job-application.js';
 
 const world = setUpApplications();
 const job = (name: string, key: string, work: () => unknown) =>

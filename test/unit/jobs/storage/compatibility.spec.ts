@@ -3,7 +3,7 @@ import { Cron } from '@nestjs/schedule';
 import { WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { markName } from '../../../../lib/jobs/job-identity.js';
 import { KEY, NAME, setUpBilling } from '../billing-job.js';
-import { DUE, jobClass, MONTHLY, pass, setUpApplications, UTC } from '../../../support/job-application.js';
+import { DUE, jobClass, MONTHLY, pass, setUpApplications, UTC } from '../../../support/locks/job-application.js';
 import { DAY } from '../record-fixtures.js';
 
 const world = setUpApplications();

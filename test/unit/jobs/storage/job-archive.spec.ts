@@ -1,8 +1,8 @@
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import { LockManager, WithLock } from 'nestjs-fenced-lock';
-import { ArchivingStore } from '../../../support/archiving-store.js';
-import { jobClass, MONTHLY, pass, setUpApplications, UTC } from '../../../support/job-application.js';
+import { ArchivingStore } from '../../../support/locks/archiving-store.js';
+import { jobClass, MONTHLY, pass, setUpApplications, UTC } from '../../../support/locks/job-application.js';
 
 const world = setUpApplications();
 const MINUTE_MS = 60_000;

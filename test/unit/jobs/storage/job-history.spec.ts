@@ -3,8 +3,8 @@ import { LockUnavailableError } from '../../../../lib/common/errors.js';
 import type { JobEvent, RecordedRun } from '../../../../lib/jobs/storage/job-events.js';
 import type { JobHistory } from '../../../../lib/jobs/storage/job-history.js';
 import { podName } from '../../../../lib/stores/support/owner.js';
-import { manualLocks, watch, withMethods } from '../../../support/manual-locks.js';
-import { historyOf } from '../../../support/job-history.js';
+import { manualLocks, watch, withMethods } from '../../../support/locks/manual-locks.js';
+import { historyOf } from '../../../support/locks/job-history.js';
 import { JOB } from '../record-fixtures.js';
 
 const HOUR_MS = 3_600_000;

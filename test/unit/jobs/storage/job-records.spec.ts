@@ -4,8 +4,8 @@ import { scheduleIdOf, type JobRecord } from '../../../../lib/jobs/record/job-re
 import type { Ledger } from '../../../../lib/jobs/record/ledger.js';
 import { spanAt } from '../../../../lib/jobs/record/span.js';
 import { JobRecords } from '../../../../lib/jobs/storage/job-records.js';
-import { ArchivingStore } from '../../../support/archiving-store.js';
-import { historyOf } from '../../../support/job-history.js';
+import { ArchivingStore } from '../../../support/locks/archiving-store.js';
+import { historyOf } from '../../../support/locks/job-history.js';
 import { DAILY, DAY, record, T } from '../record-fixtures.js';
 
 const { label } = record();

@@ -1,6 +1,6 @@
 import { expect, it } from '@jest/globals';
 import { LockUnavailableError } from '../../../../lib/common/errors.js';
-import { manualLocks, watch, withMethods } from '../../../support/manual-locks.js';
+import { manualLocks, watch, withMethods } from '../../../support/locks/manual-locks.js';
 
 it('lets a waiting call pause for about as long as an overloaded connection needs', async () => {
   let attempts = 0;

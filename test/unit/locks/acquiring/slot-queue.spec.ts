@@ -3,7 +3,7 @@ import { getEventListeners } from 'node:events';
 import { LockBusyError, LockUnavailableError } from '../../../../lib/common/errors.js';
 import type { Timers } from '../../../../lib/common/runtime.js';
 import { LockManager } from '../../../../lib/manager/lock-manager.js';
-import { manualLocks, watch, withMethods } from '../../../support/manual-locks.js';
+import { manualLocks, watch, withMethods } from '../../../support/locks/manual-locks.js';
 
 const WAITING = { slots: 1, wait: '10s' } as const;
 

@@ -3,7 +3,7 @@ import { LockManager, type LockEventMap, type LockOptions } from 'nestjs-fenced-
 import { FaultyStore } from 'nestjs-fenced-lock/testing';
 import type { AcquireResult, StoreObserver } from '../../../../lib/stores/lock-store.js';
 import { readOwner } from '../../../../lib/stores/support/owner.js';
-import { manualLocks, watch, withMethods } from '../../../support/manual-locks.js';
+import { manualLocks, watch, withMethods } from '../../../support/locks/manual-locks.js';
 
 /** Two processes on one store. `change` alters the refusals that the observing process gets. */
 function setUp(change: Partial<Extract<AcquireResult, { acquired: false }>> = {}) {

@@ -2,7 +2,7 @@ import { describe, expect, it, jest } from '@jest/globals';
 import { Turns } from '../../../../lib/locks/acquiring/turns.js';
 import type { TurnRelease } from '../../../../lib/stores/support/turn-taking.js';
 import { ManualRuntime } from '../../../../lib/testing/manual-runtime.js';
-import { manualLocks, watch, withMethods } from '../../../support/manual-locks.js';
+import { manualLocks, watch, withMethods } from '../../../support/locks/manual-locks.js';
 
 const TURN_MS = 20;
 const HEAD_START_MS = 10;

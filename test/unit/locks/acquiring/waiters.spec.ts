@@ -3,7 +3,7 @@ import { LockBusyError } from '../../../../lib/common/errors.js';
 import { pause } from '../../../../lib/common/promises.js';
 import type { LockStore } from '../../../../lib/stores/lock-store.js';
 import { LockManager } from '../../../../lib/manager/lock-manager.js';
-import { manualLocks, watch, withMethods } from '../../../support/manual-locks.js';
+import { manualLocks, watch, withMethods } from '../../../support/locks/manual-locks.js';
 
 const LONG_MS = 600_000;
 

@@ -3,7 +3,7 @@ import { ForcedReleases } from '../../../../lib/locks/holding/forced-releases.js
 import type { HeldLock } from '../../../../lib/locks/holding/held-lock.js';
 import { Owners } from '../../../../lib/stores/support/owner.js';
 import type { LockStore } from '../../../../lib/stores/lock-store.js';
-import { manualLocks, withMethods } from '../../../support/manual-locks.js';
+import { manualLocks, withMethods } from '../../../support/locks/manual-locks.js';
 
 const OTHER_HOST = 'other-host';
 

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { manualLocks, steal } from '../../../support/manual-locks.js';
+import { manualLocks, steal } from '../../../support/locks/manual-locks.js';
 
 /** Returns a lock that the first step of a shutdown has ended after 1 s. Its key is renewed after 11 s, 21 s and so on. */
 async function outlastShutdown(options: { autoRenew?: boolean; maxHold?: number } = {}) {

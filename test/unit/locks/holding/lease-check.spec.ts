@@ -5,7 +5,7 @@ import type { Lock } from '../../../../lib/locks/lock.js';
 import type { WithLockOptions } from '../../../../lib/locks/lock.options.js';
 import type { LockStore } from '../../../../lib/stores/lock-store.js';
 import type { MemoryStore } from '../../../../lib/stores/memory.store.js';
-import { manualLocks, watch, withMethods } from '../../../support/manual-locks.js';
+import { manualLocks, watch, withMethods } from '../../../support/locks/manual-locks.js';
 
 const TTL_MS = 30_000;
 /** Two thirds of the ttl, less the allowance for clock drift. */

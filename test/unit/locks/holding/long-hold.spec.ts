@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { manualLocks } from '../../../support/manual-locks.js';
+import { manualLocks } from '../../../support/locks/manual-locks.js';
 
 const MINUTE_MS = 60_000;
 

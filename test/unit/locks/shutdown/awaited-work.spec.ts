@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { manualLocks, watch } from '../../../support/manual-locks.js';
+import { manualLocks, watch } from '../../../support/locks/manual-locks.js';
 import { awaiting, hostWith } from './hosts.js';
 
 describe('A shutdown with work that the application waits for', () => {

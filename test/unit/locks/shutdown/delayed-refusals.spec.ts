@@ -1,6 +1,6 @@
 import { expect, it } from '@jest/globals';
 import { LockShutdownError } from '../../../../lib/common/errors.js';
-import { manualLocks, watch } from '../../../support/manual-locks.js';
+import { manualLocks, watch } from '../../../support/locks/manual-locks.js';
 import { awaiting, hostWith } from './hosts.js';
 
 it.each([

@@ -4,7 +4,7 @@ import type { Lock } from '../../../../lib/locks/lock.js';
 import type { ShutdownHost } from '../../../../lib/locks/shutdown/shutdown.js';
 import { AwaitedWork } from '../../../../lib/locks/shutdown/task-group.js';
 import { LockManager } from '../../../../lib/manager/lock-manager.js';
-import { manualLocks, watch } from '../../../support/manual-locks.js';
+import { manualLocks, watch } from '../../../support/locks/manual-locks.js';
 import { awaiting, hostWith } from './hosts.js';
 
 const TIMEOUT_MS = 10_000;

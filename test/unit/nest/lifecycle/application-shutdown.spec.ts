@@ -5,7 +5,7 @@ import { Test } from '@nestjs/testing';
 import { DistributedLockModule, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
 import { ApplicationShutdown } from '../../../../lib/nest/lifecycle/application-shutdown.js';
 import { PROCESSOR_METADATA } from '../../../../lib/nest/internals/queue-workers.js';
-import { watch } from '../../../support/manual-locks.js';
+import { watch } from '../../../support/locks/manual-locks.js';
 
 type Work = () => unknown;
 

@@ -3,7 +3,7 @@ import { Logger } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { DistributedLockModule, LockManager, LockShutdownError, MemoryStore, type Lock } from 'nestjs-fenced-lock';
 import { lockManagerToken } from '../../../../lib/nest/decorators/inject-lock-manager.decorator.js';
-import { watch } from '../../../support/manual-locks.js';
+import { watch } from '../../../support/locks/manual-locks.js';
 
 let [infos, warnings]: [string[], string[]] = [[], []];
 

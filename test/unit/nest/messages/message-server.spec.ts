@@ -4,7 +4,7 @@ import { LockBusyError } from '../../../../lib/common/errors.js';
 import type { MessageHandler } from '../../../../lib/nest/internals/microservices.js';
 import { currentDelivery } from '../../../../lib/nest/messages/delivery.js';
 import { MessageServer } from '../../../../lib/nest/messages/message-server.js';
-import { watch } from '../../../support/manual-locks.js';
+import { watch } from '../../../support/locks/manual-locks.js';
 import { onTestFinished } from '../../../support/on-test-finished.js';
 
 const HOUR_MS = 3_600_000;

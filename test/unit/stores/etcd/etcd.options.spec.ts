@@ -2,7 +2,7 @@ import { describe, expect, it, jest } from '@jest/globals';
 import { LockOptionsError } from '../../../../lib/common/errors.js';
 import { connectEtcd, etcd, type EtcdOptions } from '../../../../lib/stores/etcd/index.js';
 import { toEtcdSettings } from '../../../../lib/stores/etcd/etcd.options.js';
-import { freePort } from '../../../support/free-port.js';
+import { freePort } from '../../../support/servers/free-port.js';
 
 const endpoints = 'https://etcd-1:2379';
 

@@ -2,7 +2,7 @@ import { expect, it } from '@jest/globals';
 import { EtcdMember } from '../../../../lib/stores/etcd/etcd-member.js';
 import type { Grpc, GrpcClient, Metadata } from '../../../../lib/stores/etcd/grpc.js';
 import { ManualRuntime } from '../../../../lib/testing/manual-runtime.js';
-import { watch } from '../../../support/manual-locks.js';
+import { watch } from '../../../support/locks/manual-locks.js';
 
 const TIMEOUT_MS = 500;
 const CANCELLED = Object.assign(new Error('1 CANCELLED'), { code: 1, details: 'Cancelled on client' });

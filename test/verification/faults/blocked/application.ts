@@ -6,7 +6,7 @@ import { once } from 'node:events';
 import { Socket } from 'node:net';
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises';
 import { DistributedLockModule, LockManager, WithLock } from '../../../../lib/index.js';
-import { blockEventLoop } from '../../../support/block-event-loop.js';
+import { blockEventLoop } from '../../../support/processes/block-event-loop.js';
 import { PHRASES } from '../../../support/phrases.js';
 import type { Plan, Result } from './experiment.js';
 import { ALL_SETUPS } from './setups.js';

@@ -1,5 +1,5 @@
 import { beforeAll, describe, expect, it } from '@jest/globals';
-import { START_LIMIT_MS } from '../../../support/kubernetes-server.js';
+import { START_LIMIT_MS } from '../../../support/servers/kubernetes-server.js';
 import { IS_THOROUGH } from '../../../support/thorough.mjs';
 import { LONG, runExperiment, SHORT, type Result } from './experiment.js';
 import { SETUPS } from './setups.js';

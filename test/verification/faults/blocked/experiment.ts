@@ -1,12 +1,12 @@
-import { ChildProcess } from '../../../support/child-process.js';
-import { startEtcd, stopEtcd } from '../../../support/etcd-server.js';
-import { KubernetesServer } from '../../../support/kubernetes-server.js';
-import { on } from '../../../support/on-redis.js';
-import { PostgresServer } from '../../../support/postgres-server.js';
-import { RedisCluster } from '../../../support/redis-cluster.js';
-import { RedisSentinel } from '../../../support/redis-sentinel.js';
-import { startRedisNodes, stopAll } from '../../../support/redis-server.js';
-import { startZooKeeper } from '../../../support/zookeeper-server.js';
+import { ChildProcess } from '../../../support/processes/child-process.js';
+import { startEtcd, stopEtcd } from '../../../support/servers/etcd-server.js';
+import { KubernetesServer } from '../../../support/servers/kubernetes-server.js';
+import { on } from '../../../support/clients/on-redis.js';
+import { PostgresServer } from '../../../support/servers/postgres-server.js';
+import { RedisCluster } from '../../../support/servers/redis-cluster.js';
+import { RedisSentinel } from '../../../support/servers/redis-sentinel.js';
+import { startRedisNodes, stopAll } from '../../../support/servers/redis-server.js';
+import { startZooKeeper } from '../../../support/servers/zookeeper-server.js';
 import type { Addresses } from './setups.js';
 
 export interface Blocks {

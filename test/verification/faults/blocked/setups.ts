@@ -5,7 +5,7 @@ import { kubernetes } from '../../../../lib/stores/kubernetes/index.js';
 import { postgres } from '../../../../lib/stores/postgres/index.js';
 import type { RedisNodeOptions } from '../../../../lib/stores/redis/redis-client.js';
 import { zookeeper } from '../../../../lib/stores/zookeeper/index.js';
-import { NODE_REDIS } from '../../../support/node-redis.js';
+import { NODE_REDIS } from '../../../support/clients/node-redis.js';
 
 /** The addresses of all servers. */
 export interface Addresses {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import type { FailoverState } from '../../../../lib/stores/lock-store.js';
 import { eventually } from '../../../support/eventually.js';
-import { machineTime } from '../../../support/machine-time.js';
+import { machineTime } from '../../../support/processes/machine-time.js';
 import type { LabServers } from '../lab-servers.js';
 import { InstanceProcess } from './instance-process.js';
 import { Ledger } from './jobs.js';

@@ -1,9 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { FailoverStateChange, FailoverState } from '../../../../lib/stores/lock-store.js';
-import { ChildProcess } from '../../../support/child-process.js';
+import { ChildProcess } from '../../../support/processes/child-process.js';
 import { eventually } from '../../../support/eventually.js';
-import { machineTime } from '../../../support/machine-time.js';
-import type { Exit } from '../../../support/managed-process.js';
+import { machineTime } from '../../../support/processes/machine-time.js';
+import type { Exit } from '../../../support/processes/managed-process.js';
 import type { ServerProxies } from '../lab-servers.js';
 import type { Failure, Instruction, InstanceHold, InstanceSettings, Report } from './messages.js';
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { eventually } from '../../../support/eventually.js';
-import { machineTime } from '../../../support/machine-time.js';
-import type { TcpProxy } from '../../../support/tcp-proxy.js';
+import { machineTime } from '../../../support/processes/machine-time.js';
+import type { TcpProxy } from '../../../support/proxies/tcp-proxy.js';
 import type { Experiment } from './experiment.js';
 import type { InstanceProcess } from './instance-process.js';
 import type { ScenarioSettings, LockStatus, Outcome } from './messages.js';

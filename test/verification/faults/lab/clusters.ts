@@ -2,10 +2,10 @@ import { connectEtcd } from '../../../../lib/stores/etcd/index.js';
 import { connectKubernetes } from '../../../../lib/stores/kubernetes/index.js';
 import type { LockStore } from '../../../../lib/stores/lock-store.js';
 import { connectZooKeeper } from '../../../../lib/stores/zookeeper/index.js';
-import { findLeader as findEtcdLeader, startEtcd } from '../../../support/etcd-server.js';
-import { KubernetesServer } from '../../../support/kubernetes-server.js';
-import type { ServerProcess } from '../../../support/server-process.js';
-import { findLeader as findZooKeeperLeader, startZooKeeper } from '../../../support/zookeeper-server.js';
+import { findLeader as findEtcdLeader, startEtcd } from '../../../support/servers/etcd-server.js';
+import { KubernetesServer } from '../../../support/servers/kubernetes-server.js';
+import type { ServerProcess } from '../../../support/servers/server-process.js';
+import { findLeader as findZooKeeperLeader, startZooKeeper } from '../../../support/servers/zookeeper-server.js';
 
 /** A member of a cluster, or the API server of Kubernetes. */
 export type ClusterServer = Omit<ServerProcess, 'pid' | 'folder' | 'log'>;

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { machineTime } from '../../../support/machine-time.js';
-import type { RedisServer } from '../../../support/redis-server.js';
-import type { TcpProxy } from '../../../support/tcp-proxy.js';
+import { machineTime } from '../../../support/processes/machine-time.js';
+import type { RedisServer } from '../../../support/servers/redis-server.js';
+import type { TcpProxy } from '../../../support/proxies/tcp-proxy.js';
 import { allProxies, type LabServers } from '../lab-servers.js';
 import { TTL_MS, type Adapter } from './adapters.js';
 import { lockedKeys, type Cluster } from './clusters.js';

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { machineTime } from '../../../support/machine-time.js';
+import { machineTime } from '../../../support/processes/machine-time.js';
 import type { HeldLock } from './lock-library.js';
 import type { Ledger } from './ledger.js';
 import { GUARDS, type Grant, type Guard, type HoldRecord, type Report, type Span, type Write } from './messages.js';

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ChildProcess } from '../../../support/child-process.js';
-import { machineTime } from '../../../support/machine-time.js';
+import { ChildProcess } from '../../../support/processes/child-process.js';
+import { machineTime } from '../../../support/processes/machine-time.js';
 import type { ServerProxies } from '../lab-servers.js';
 import { PATIENCE_MS } from './messages.js';
 import type { Grant, HoldRecord, Leftovers, Instruction, Report, WorkerSettings } from './messages.js';

@@ -1,8 +1,8 @@
 /** One worker of the fault lab. It repeatedly acquires a lock, works with it, and reports everything to its parent. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
-import { TimerWatch } from '../../../support/leaks.js';
-import { machineTime } from '../../../support/machine-time.js';
+import { TimerWatch } from '../../../support/processes/leaks.js';
+import { machineTime } from '../../../support/processes/machine-time.js';
 import { adapterOf } from './adapters.js';
 import { Hold, SHORT_HOLD, type HoldInstructions } from './hold.js';
 import { Ledger } from './ledger.js';

@@ -2,15 +2,20 @@ import { Cluster } from 'ioredis';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { RedisNodeEntry } from '../../../../lib/stores/redis/redis-client.js';
 import { eventually } from '../../../support/eventually.js';
-import { on } from '../../../support/on-redis.js';
-import { PgBouncer } from '../../../support/pgbouncer-server.js';
-import { PostgresPair, sql } from '../../../support/postgres-pair.js';
-import { RedisCluster } from '../../../support/redis-cluster.js';
-import { RedisReplicas, resumeReplication, stopReplication, SYNC_AT_ONCE } from '../../../support/redis-replicas.js';
-import { whenInfoMatches, whenLinked } from '../../../support/redis-replicas.js';
-import { RedisSentinel } from '../../../support/redis-sentinel.js';
-import { startRedisNodes, stopAll, type RedisServer } from '../../../support/redis-server.js';
-import { TcpProxy } from '../../../support/tcp-proxy.js';
+import { on } from '../../../support/clients/on-redis.js';
+import { PgBouncer } from '../../../support/servers/pgbouncer-server.js';
+import { PostgresPair, sql } from '../../../support/servers/postgres-pair.js';
+import { RedisCluster } from '../../../support/servers/redis-cluster.js';
+import {
+  RedisReplicas,
+  resumeReplication,
+  stopReplication,
+  SYNC_AT_ONCE,
+} from '../../../support/servers/redis-replicas.js';
+import { whenInfoMatches, whenLinked } from '../../../support/servers/redis-replicas.js';
+import { RedisSentinel } from '../../../support/servers/redis-sentinel.js';
+import { startRedisNodes, stopAll, type RedisServer } from '../../../support/servers/redis-server.js';
+import { TcpProxy } from '../../../support/proxies/tcp-proxy.js';
 
 export type FaultName =
   | 'a planned switchover'

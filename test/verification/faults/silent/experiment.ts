@@ -3,7 +3,7 @@ import type { Lock } from '../../../../lib/index.js';
 import { handOffRoot, lockName, rootOf } from '../../../../lib/stores/redis/node/key-names.js';
 import { slotOf } from '../../../../lib/stores/redis/replicas/cluster-slots.js';
 import { eventually } from '../../../support/eventually.js';
-import { on } from '../../../support/on-redis.js';
+import { on } from '../../../support/clients/on-redis.js';
 import { startInstance, type Instance } from './instance.js';
 import { TOPOLOGIES, type Topology } from './topologies.js';
 

@@ -4,15 +4,15 @@ import type { DistributedLockModuleOptions } from '../../../../lib/index.js';
 import { postgres } from '../../../../lib/stores/postgres/index.js';
 import type { RedisNodeEntry } from '../../../../lib/stores/redis/redis-client.js';
 import { eventually } from '../../../support/eventually.js';
-import { NODE_REDIS } from '../../../support/node-redis.js';
-import { on } from '../../../support/on-redis.js';
-import { PgBouncer } from '../../../support/pgbouncer-server.js';
-import { PostgresPair, sql } from '../../../support/postgres-pair.js';
-import { PostgresServer } from '../../../support/postgres-server.js';
-import { RedisCluster } from '../../../support/redis-cluster.js';
-import { RedisReplicas, SYNC_AT_ONCE, whenInfoMatches, whenLinked } from '../../../support/redis-replicas.js';
-import { RedisSentinel } from '../../../support/redis-sentinel.js';
-import { RedisServer, startRedisNodes, stopAll } from '../../../support/redis-server.js';
+import { NODE_REDIS } from '../../../support/clients/node-redis.js';
+import { on } from '../../../support/clients/on-redis.js';
+import { PgBouncer } from '../../../support/servers/pgbouncer-server.js';
+import { PostgresPair, sql } from '../../../support/servers/postgres-pair.js';
+import { PostgresServer } from '../../../support/servers/postgres-server.js';
+import { RedisCluster } from '../../../support/servers/redis-cluster.js';
+import { RedisReplicas, SYNC_AT_ONCE, whenInfoMatches, whenLinked } from '../../../support/servers/redis-replicas.js';
+import { RedisSentinel } from '../../../support/servers/redis-sentinel.js';
+import { RedisServer, startRedisNodes, stopAll } from '../../../support/servers/redis-server.js';
 import { ONE_ADDRESS, SENTINEL } from './manual.js';
 
 /** Servers of which one can go silent. A stopped process keeps its connections, and accepts new ones. */

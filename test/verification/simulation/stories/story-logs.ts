@@ -1,6 +1,6 @@
 import type { LockStore } from '../../../../lib/index.js';
 import { archiveWithSpare, mergeLogs, type LogArchive } from '../../../../lib/stores/support/shared-logs.js';
-import { MemoryLogs } from '../../../support/memory-logs.js';
+import { MemoryLogs } from '../../../support/locks/memory-logs.js';
 
 type Logs = Required<Pick<LockStore, 'logArchive' | 'appendToLog' | 'readLogs'>>;
 

@@ -1,9 +1,9 @@
 import { describe, expect, it } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import { LockUnavailableError, WithLock, type LockStore } from 'nestjs-fenced-lock';
-import { withMethods } from '../../../../support/manual-locks.js';
+import { withMethods } from '../../../../support/locks/manual-locks.js';
 import { onTestFinished } from '../../../../support/on-test-finished.js';
-import { jobClass, pass, UTC } from '../../../../support/job-application.js';
+import { jobClass, pass, UTC } from '../../../../support/locks/job-application.js';
 import {
   bill,
   cronJob,

@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import { WithLock } from 'nestjs-fenced-lock';
 import { PHRASES } from '../../../../support/phrases.js';
-import { DUE, jobClass, MONTHLY, pass, UTC } from '../../../../support/job-application.js';
+import { DUE, jobClass, MONTHLY, pass, UTC } from '../../../../support/locks/job-application.js';
 import {
   alertsOf,
   bill,

@@ -4,7 +4,7 @@ import { execFileSync } from 'node:child_process';
 import { LockSignal, ScheduledTime, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { jobs } from '../../../../../lib/cli/job-commands.js';
 import { parseArguments } from '../../../../../lib/cli/usage.js';
-import { DUE, jobClass, pass, setUpApplications, sleep, UTC } from '../../../../support/job-application.js';
+import { DUE, jobClass, pass, setUpApplications, sleep, UTC } from '../../../../support/locks/job-application.js';
 
 export const world = setUpApplications();
 export type Instance = Awaited<ReturnType<typeof world.start>>;

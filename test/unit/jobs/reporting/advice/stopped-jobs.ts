@@ -2,9 +2,9 @@ import { describe, expect, it } from '@jest/globals';
 import type { Type } from '@nestjs/common';
 import { LockManager, type LockStore } from 'nestjs-fenced-lock';
 import { toJobRow } from '../../../../../lib/dashboard/job-row.js';
-import { withMethods } from '../../../../support/manual-locks.js';
+import { withMethods } from '../../../../support/locks/manual-locks.js';
 import { PHRASES } from '../../../../support/phrases.js';
-import { MONTHLY, pass } from '../../../../support/job-application.js';
+import { MONTHLY, pass } from '../../../../support/locks/job-application.js';
 import {
   alertsOf,
   crashDuringRun,

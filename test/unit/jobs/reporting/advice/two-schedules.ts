@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { SchedulerRegistry } from '@nestjs/schedule';
 import { CronTime } from 'cron';
-import { pass } from '../../../../support/job-application.js';
+import { pass } from '../../../../support/locks/job-application.js';
 import { crashDuringRun, cronJob, expectEnd, follow, NAME, passUntil, readJobs, readLog } from './operator.js';
 import { run, stopAll, work, world, type Instance } from './operator.js';
 

@@ -5,7 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { systemRuntime, type Runtime } from '../../../../../lib/common/runtime.js';
 import { Heartbeat } from '../../../../../lib/stores/postgres/session/heartbeat.js';
 import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
-import { blockEventLoop } from '../../../../support/block-event-loop.js';
+import { blockEventLoop } from '../../../../support/processes/block-event-loop.js';
 
 const LIMIT_MS = 80;
 

@@ -1,7 +1,7 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { ConnectionState } from '../../../../../lib/stores/redis/node/connection-state.js';
 import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
-import { fakeIoredis } from '../../../../support/fake-ioredis.js';
+import { fakeIoredis } from '../../../../support/clients/fake-ioredis.js';
 
 function setUp(own: boolean, clientMembers: object = {}) {
   const runtime = new ManualRuntime();

@@ -8,8 +8,8 @@ import {
   reconnectAfterFailover,
 } from '../../../../../lib/stores/redis/node/connection.js';
 import { ignoreFurtherSocketErrors } from '../../../../../lib/stores/redis/node/socket-errors.js';
-import { fakeIoredis } from '../../../../support/fake-ioredis.js';
-import { freePort } from '../../../../support/free-port.js';
+import { fakeIoredis } from '../../../../support/clients/fake-ioredis.js';
+import { freePort } from '../../../../support/servers/free-port.js';
 
 describe('A connection that the lock module opens', () => {
   it('has a listener for errors from the start', async () => {

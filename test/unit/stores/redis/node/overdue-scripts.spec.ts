@@ -4,7 +4,7 @@ import { OverdueScripts } from '../../../../../lib/stores/redis/node/overdue-scr
 import type { InFlightBatch } from '../../../../../lib/stores/redis/node/request-batcher.js';
 import { slotOf } from '../../../../../lib/stores/redis/replicas/cluster-slots.js';
 import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
-import { fakeIoredis } from '../../../../support/fake-ioredis.js';
+import { fakeIoredis } from '../../../../support/clients/fake-ioredis.js';
 
 const requestFor = (key: string): NodeRequest => ({ verb: 'acquire', key, owner: 'o', ttlMs: 1000, minToken: 1 });
 const scriptFor = (key: string) => ({ awaited: [{ request: requestFor(key) }] }) as unknown as InFlightBatch;

@@ -5,7 +5,7 @@ import { PreflightChecks } from '../../../../../lib/stores/redis/node/preflight.
 import type { RedisClient } from '../../../../../lib/stores/redis/redis-client.js';
 import { PROTOCOL_VERSION } from '../../../../../lib/stores/support/protocol-version.js';
 import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
-import { FakeIoredis } from '../../../../support/fake-ioredis.js';
+import { FakeIoredis } from '../../../../support/clients/fake-ioredis.js';
 
 const ROOT = 'lock:';
 

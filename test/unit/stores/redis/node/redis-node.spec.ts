@@ -12,7 +12,7 @@ import type { RedisClient } from '../../../../../lib/stores/redis/redis-client.j
 import { slotOf } from '../../../../../lib/stores/redis/replicas/cluster-slots.js';
 import type { PrimariesListener } from '../../../../../lib/stores/redis/replicas/primaries.js';
 import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
-import { fakeIoredis, FakeIoredis } from '../../../../support/fake-ioredis.js';
+import { fakeIoredis, FakeIoredis } from '../../../../support/clients/fake-ioredis.js';
 import { ask } from '../promised.js';
 
 const TIMEOUT_MS = 100;

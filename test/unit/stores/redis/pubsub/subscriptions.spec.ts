@@ -3,7 +3,7 @@ import { systemRuntime } from '../../../../../lib/common/runtime.js';
 import { ReleaseNotifications } from '../../../../../lib/stores/redis/pubsub/release-notifications.js';
 import { Subscriptions } from '../../../../../lib/stores/redis/pubsub/subscriptions.js';
 import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
-import { fakeIoredis, FakeIoredis } from '../../../../support/fake-ioredis.js';
+import { fakeIoredis, FakeIoredis } from '../../../../support/clients/fake-ioredis.js';
 
 /** A fake connection for subscriptions. */
 class Subscriber extends FakeIoredis {

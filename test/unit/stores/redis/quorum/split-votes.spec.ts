@@ -4,7 +4,7 @@ import { LockManager } from '../../../../../lib/manager/lock-manager.js';
 import type { NodeReply } from '../../../../../lib/stores/redis/node/lock-node.js';
 import { RedlockStore } from '../../../../../lib/stores/redis/redlock.store.js';
 import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
-import { watch } from '../../../../support/manual-locks.js';
+import { watch } from '../../../../support/locks/manual-locks.js';
 import { promisedNode } from '../promised.js';
 
 const FREE: NodeReply = { status: 'yes', token: 1 };

@@ -1,7 +1,7 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { followMovedSlots } from '../../../../../lib/stores/redis/replicas/cluster-slots.js';
 import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
-import { fakeIoredis } from '../../../../support/fake-ioredis.js';
+import { fakeIoredis } from '../../../../support/clients/fake-ioredis.js';
 
 /** The client takes the hosts `one` and `two` for the primaries of the slots 0 and 1. The Cluster names these hosts. */
 function follow(...hosts: string[]) {

@@ -6,8 +6,8 @@ import type { RedisClient } from '../../../../../lib/stores/redis/redis-client.j
 import { NO_SERVER_FOR_SLOT, slotOf } from '../../../../../lib/stores/redis/replicas/cluster-slots.js';
 import { Primaries } from '../../../../../lib/stores/redis/replicas/primaries.js';
 import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
-import { fakeIoredis, FakeIoredis } from '../../../../support/fake-ioredis.js';
-import { watch } from '../../../../support/manual-locks.js';
+import { fakeIoredis, FakeIoredis } from '../../../../support/clients/fake-ioredis.js';
+import { watch } from '../../../../support/locks/manual-locks.js';
 
 const TIMEOUT_MS = 1000;
 const ROOT = 'locks';

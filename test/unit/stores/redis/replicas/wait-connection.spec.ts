@@ -2,7 +2,7 @@ import { describe, expect, it, jest } from '@jest/globals';
 import { CONNECTION_LOST } from '../../../../../lib/stores/redis/node/node-errors.js';
 import { WaitConnection } from '../../../../../lib/stores/redis/replicas/wait-connection.js';
 import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
-import { FakeIoredis } from '../../../../support/fake-ioredis.js';
+import { FakeIoredis } from '../../../../support/clients/fake-ioredis.js';
 
 const TIMEOUT_MS = 1000;
 

@@ -1,5 +1,5 @@
 import { hashedName } from '../../../../../lib/stores/kubernetes/lease-object.js';
-import type { KubernetesServer } from '../../../../support/kubernetes-server.js';
+import type { KubernetesServer } from '../../../../support/servers/kubernetes-server.js';
 import type { Adapter } from '../adapters.js';
 import { CLUSTERS, type ClusterName, type ClusterServer } from '../clusters.js';
 import type { Experiment } from '../experiment.js';

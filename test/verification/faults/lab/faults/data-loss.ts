@@ -5,9 +5,9 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { findFaketime, findRedisServer } from '../../../../../scripts/find-servers.mjs';
 import { eventually } from '../../../../support/eventually.js';
-import { RedisServer } from '../../../../support/redis-server.js';
-import { TcpProxy } from '../../../../support/tcp-proxy.js';
-import { on } from '../../../../support/on-redis.js';
+import { RedisServer } from '../../../../support/servers/redis-server.js';
+import { TcpProxy } from '../../../../support/proxies/tcp-proxy.js';
+import { on } from '../../../../support/clients/on-redis.js';
 import type { Experiment } from '../experiment.js';
 import { runFault, usesRedis, usesSeveralNodes, type Fault } from '../fault.js';
 

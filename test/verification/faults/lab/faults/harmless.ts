@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { machineTime } from '../../../../support/machine-time.js';
-import { on } from '../../../../support/on-redis.js';
+import { machineTime } from '../../../../support/processes/machine-time.js';
+import { on } from '../../../../support/clients/on-redis.js';
 import { runFault, any, usesRedis, type Fault } from '../fault.js';
 import type { Experiment } from '../experiment.js';
 

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { machineTime } from '../../../../support/machine-time.js';
+import { machineTime } from '../../../../support/processes/machine-time.js';
 import { runFault, any, usesRedis, type Fault } from '../fault.js';
 
 const PAUSE_MS = 4500;

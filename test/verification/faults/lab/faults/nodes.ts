@@ -1,4 +1,4 @@
-import type { RedisServer } from '../../../../support/redis-server.js';
+import type { RedisServer } from '../../../../support/servers/redis-server.js';
 import { runFault, usesRedis, usesSeveralNodes, type Fault } from '../fault.js';
 import type { Experiment } from '../experiment.js';
 

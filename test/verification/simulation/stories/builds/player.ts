@@ -12,7 +12,7 @@ import type { Request } from './player-process.js';
 const root = fileURLToPath(new URL('../../../../../', import.meta.url));
 const stories = fileURLToPath(new URL('../', import.meta.url));
 const NODE_FLAGS = [
-  `--import=${pathToFileURL(join(root, 'test/support/ts-loader.mjs')).href}`,
+  `--import=${pathToFileURL(join(root, 'test/support/processes/ts-loader.mjs')).href}`,
   '--min-semi-space-size=32',
   '--max-semi-space-size=32',
 ];
@@ -40,7 +40,7 @@ export class Player {
       ...readSources(join(folder, 'lib')),
       ...readSources(stories, NOT_PLAYED),
       readFileSync(join(stories, '../prng.ts'), 'utf8'),
-      readFileSync(join(root, 'test/support/memory-logs.ts'), 'utf8'),
+      readFileSync(join(root, 'test/support/locks/memory-logs.ts'), 'utf8'),
       readFileSync(join(root, 'package-lock.json'), 'utf8'),
     ];
     this.#cache = join(root, 'node_modules/.cache/stories', hash('sha1', inputs.join()));
