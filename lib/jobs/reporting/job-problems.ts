@@ -98,7 +98,11 @@ function findGivenUpRanges(finding: Finding): GivenUpRange[] {
     .map((span) => ({ kind: 'given-up range', identity: span.first, span, hasEnded: span.last < lastRun }));
 }
 
-/** A second request would add a second retry. Only an instance with the job can find the ends of what is left. */
+/**
+ * Removes the times that an operator has already asked to retry, because a second request would retry them again.
+ * This needs the job's schedule to find the first and last time of each remaining part. So a process that doesn't have
+ * the job returns no parts for a span that overlaps such a retry.
+ */
 function withoutRetriedTimes({ record, checked }: Finding, span: Span): Span[] {
   const retried = findSeriesUnderWay(record).filter((series) => overlaps(series, span));
   if (retried.length === 0 || !hasRetryableRuns(record, span)) return [span];
