@@ -39,10 +39,20 @@ export class Lease {
     return this.settings.autoRenew && lateAt <= at.monotonic;
   }
 
-  /** Whether the lock is renewed, and has used up a third of its ttl or of its session since the last renewal. */
+  /** Whether the lock has used up a third of its ttl or of its session since the last renewal, and another one extends it. */
   isStale(at: Timestamp, sessionRemainingMs: number): boolean {
+    const { autoRenew, ttlMs, maxHoldMs } = this.settings;
     const freshMs = Math.min(this.intervalMs, sessionRemainingMs / (RENEWALS_PER_TTL - 1));
-    return this.settings.autoRenew && monotonicEnd(this.#startsAt, freshMs, at) <= at.monotonic;
+    if (!autoRenew || at.monotonic < monotonicEnd(this.#startsAt, freshMs, at)) return false;
+    const endWithoutRenewal = Math.min(monotonicEnd(this.#startsAt, ttlMs, at), at.monotonic + sessionRemainingMs);
+    return endWithoutRenewal < monotonicEnd(this.heldSince, maxHoldMs, at);
+  }
+
+  /** Whether the lock has used up a third of a time that no renewal extends: of `maxHold`, or of a ttl without `autoRenew`. */
+  isWorn(at: Timestamp): boolean {
+    const { autoRenew, ttlMs, maxHoldMs } = this.settings;
+    const limitMs = autoRenew ? maxHoldMs : Math.min(ttlMs, maxHoldMs);
+    return monotonicEnd(this.heldSince, limitMs / RENEWALS_PER_TTL, at) <= at.monotonic;
   }
 
   /** How much earlier than due a renewal may be sent. */

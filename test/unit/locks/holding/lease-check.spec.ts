@@ -113,6 +113,14 @@ describe('Work whose lease is stale', () => {
     expect(leases).toEqual([5000]);
   });
 
+  it('does not wait for a renewal if `maxHold` ends the lock first', async () => {
+    const { locks, runtime, leases, callBehindBlock } = setUp();
+    callBehindBlock(12_000, { maxHold: '30s' });
+    void locks.withLock('c', { ttl: '1h' }, () => runtime.pause(12_000));
+    await runtime.advance(0);
+    expect(leases).toEqual([17_698]);
+  });
+
   it('begins at once if the renewal fails', async () => {
     const { runtime, store, leases, callBehindBlock } = setUp();
     store.fail('renew', 'reject');
