@@ -90,7 +90,7 @@ export class SqlGuard implements Guard {
   }
 
   close(isWork: () => boolean): Promise<void> {
-    return this.gate.close(isWork);
+    return this.gate.close(isWork, this.#mark?.remove);
   }
 
   async verify(): Promise<Failure | undefined> {

@@ -35,6 +35,7 @@ export class StatementGate {
   #hasSeenStatement = false;
   /** Set when the gate closes. */
   #isWork: (() => boolean) | undefined;
+  #finalCheck: string | undefined;
   #lastStatement: Promise<void> = Promise.resolve();
 
   /** @param rollbackCodes the codes of the errors after which MySQL has rolled back */
@@ -51,8 +52,13 @@ export class StatementGate {
     return this.#hasSeenStatement;
   }
 
-  /** Resolves when no accepted statement waits for its turn. */
-  close(isWork: () => boolean): Promise<void> {
+  /**
+   * Resolves when no accepted statement waits for its turn.
+   * @param finalCheck the statement that the guard still sends. `isWork` can mistake it for one of the work, because the
+   * promises of Sequelize 5 run their callbacks in the async context of other code.
+   */
+  close(isWork: () => boolean, finalCheck?: string): Promise<void> {
+    this.#finalCheck = finalCheck;
     this.#isWork = isWork;
     return this.#lastStatement;
   }
@@ -104,7 +110,10 @@ export class StatementGate {
 
   /** For a method that the library needs after the work too: for its hooks, its commit and its rollback. */
   shared(interceptor: Interceptor): Interceptor {
-    return (call, args) => (this.#isWork?.() === false ? call(args) : interceptor(call, args));
+    return (call, args) => {
+      const isAllowed = this.#isWork && (!this.#isWork() || textOf(args[0]) === this.#finalCheck);
+      return isAllowed ? call(args) : interceptor(call, args);
+    };
   }
 
   #noteEnding(): void {

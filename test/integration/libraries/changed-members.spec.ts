@@ -97,3 +97,8 @@ describe('If a library renames a private member, guarded transactions commit, an
     expect(warnings[0]).toContain(effect);
   });
 });
+
+it('MikroORM gets no warning without `isManaged()`, which came with 6.0.2', async () => {
+  await rename('@mikro-orm', /\bisManaged\b/);
+  expect(await warningsOf('MikroORM')).toEqual([]);
+});

@@ -33,6 +33,22 @@ describe('The gate for the statements of the work', () => {
     ['BEGIN NOT ATOMIC SELECT 1; END', false],
   ])('knows whether MySQL commits before %j', (sql, commits) => expect(endsTransaction(sql, 'mysql')).toBe(commits));
 
+  it('passes the last check of the guard, also if the library sends it in the async context of the work', async () => {
+    const client = { query: async (_sql: string) => [{ value: 'PostgreSQL' }] };
+    const guard = new SqlGuard({
+      session: { dialect: 'postgres', run: (sql) => client.query(sql) },
+      handle: client,
+      connect(gate) {
+        intercept(client, { query: gate.shared(gate.asynchronous) });
+        return client;
+      },
+    });
+    await guard.mark();
+    await guard.close(() => true);
+    await expect(client.query('SELECT 1')).rejects.toThrow('after the end of its work');
+    expect(await guard.verify()).toBeUndefined();
+  });
+
   it('leaves a client as it has found it', () => {
     const client = Object.assign(Object.create({ query: String }), { execute: String });
     const restore = intercept(

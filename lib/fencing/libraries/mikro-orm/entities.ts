@@ -75,11 +75,14 @@ export function knowsEntities(em: any): boolean {
     const original: unknown = unitOfWork.getOriginalEntityData?.(entity);
     if (!original) continue;
     const helper = entity.__helper;
+    // Not each version has each public method: `isManaged` came with 6.0.2.
+    const agrees = (value: unknown, method: string): boolean =>
+      !hasMethods(helper, method) || value === helper[method]();
     return (
       helper?.__originalEntityData === original &&
-      helper.__initialized === helper.isInitialized() &&
-      Boolean(helper.__managed) === helper.isManaged() &&
-      helper.__schema === helper.getSchema() &&
+      agrees(helper.__initialized, 'isInitialized') &&
+      agrees(Boolean(helper.__managed), 'isManaged') &&
+      agrees(helper.__schema, 'getSchema') &&
       ['__em', '__meta', '__data', '__loadedProperties'].every((name) => name in helper) &&
       hasMethods(em, 'lockAndPopulate') &&
       hasMethods(em.entityLoader ?? em.getEntityLoader?.(), 'populate', 'filterCollections', 'populateField')
