@@ -14,7 +14,7 @@ export class ReadyModules {
    */
   readonly listeners = new Set<(added: readonly NestModule[]) => unknown>();
   private ready: Set<NestModule> | undefined;
-  /** The modules that were not ready when a load failed. */
+  /** The modules that came into the container during a load that failed. */
   private readonly doubtful = new WeakSet<NestModule>();
   private runningLoads = 0;
 
@@ -48,11 +48,12 @@ export class ReadyModules {
   }
 
   private async follow(loading: Promise<readonly NestModule[]>): Promise<void> {
+    const earlier = new Set(this.unready);
     this.runningLoads++;
     try {
       await this.add(await loading);
     } catch (error) {
-      for (const module of this.unready) this.doubtful.add(module);
+      for (const module of this.unready) if (!earlier.has(module)) this.doubtful.add(module);
       throw error;
     } finally {
       this.runningLoads--;

@@ -256,4 +256,21 @@ describe('A load that a constructor begins', () => {
       await leader.leads;
     },
   );
+
+  it('has its leader if another load fails afterwards', async () => {
+    const leader = leaderOf('beside a failure');
+    const hookHasBegun = deferred<void>();
+    const useFactory = (loader: LazyModuleLoader): object => {
+      const loading = loader.load(() => hookHasBegun.promise.then(() => moduleOf({ providers: [leader.type] })));
+      return {
+        async onModuleInit() {
+          hookHasBegun.resolve();
+          await loading;
+          await expect(loader.load(() => Promise.reject(new Error('not installed')))).rejects.toThrow('not installed');
+        },
+      };
+    };
+    await start([lockModule()], [{ provide: 'hook', inject: [LazyModuleLoader], useFactory }]);
+    expect(await leader.leads).toBeUndefined();
+  });
 });
