@@ -140,7 +140,8 @@ export class JobMonitor implements RunObserver {
     const { history, records, ownJobs } = this.jobs;
     if (!history.failures.isPaused) return;
     history.failures.endPause();
-    for (const { job } of ownJobs.all) void history.inBackground(() => records.save(job));
+    // Only a read shows which earlier times are unknown, if this instance has started during the fault.
+    for (const { job } of ownJobs.all) void history.inBackground(() => records.update(job, (record) => record));
   }
 
   #wakeAt(at: number): void {

@@ -50,6 +50,17 @@ export function toOutcomes(record: JobRecord, copies: readonly Outcomes[], keptF
   );
 }
 
+/** Returns the outcomes of entries that the record drops although their times are not settled, unless a span has them. */
+export function toDroppedSpans(
+  record: JobRecord,
+  dropped: readonly TimeEntry[],
+  copies: readonly Outcomes[],
+): OutcomeSpan[] {
+  const stored = copies.flatMap(({ spans }) => spans);
+  const unlisted = dropped.filter(({ time }) => !stored.some((span) => contains(span, spanAt(time))));
+  return toEntrySpans(record, unlisted, Infinity);
+}
+
 /** Returns all outcomes that are known, including those that only an entry or the ledger has. */
 export function findOutcomes(record: JobRecord): OutcomeSpan[] {
   if (!keepsOutcomes(record)) return [];

@@ -25,7 +25,7 @@ import {
 import { toLedger } from './ledger-facts.js';
 import type { Ledger } from './ledger.js';
 import { contains, spanAt } from './span.js';
-import { mayBeOfOtherKey, toOutcomes } from './outcome-facts.js';
+import { mayBeOfOtherKey, toDroppedSpans, toOutcomes } from './outcome-facts.js';
 import { Scopes } from './outcome-scopes.js';
 import type { Outcomes, OutcomeSpan } from './outcomes.js';
 import { firstKeyOf, isFinalFailure, isWaiting, orderOf, RUN_STATES, type TimeEntry } from './time-entry.js';
@@ -233,12 +233,15 @@ function compact(record: JobRecord, ledgers: readonly Ledger[], outcomes: readon
     ...past.filter(({ time }) => time >= settledBefore),
     ...future.filter(({ time }) => time >= firstFuture),
   ];
+  // In an outage, a loop has an entry for each of its times, and no span.
+  const innerMisses = entries.filter((entry) => entry.time <= now && !past.includes(entry));
+  const dropped = { keptFrom: 0, spans: toDroppedSpans(record, innerMisses, outcomes) };
   return {
     ...record,
     times,
     settledBefore,
     ledger: toLedger({ ...record, times: entries }, ledgers, settledBefore),
-    outcomes: toOutcomes({ ...record, times: entries }, outcomes, settledBefore),
+    outcomes: toOutcomes({ ...record, times: entries }, [...outcomes, dropped], settledBefore),
   };
 }
 

@@ -1,4 +1,4 @@
-import { beforeEach, describe, expect, it } from '@jest/globals';
+import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import { LockUnavailableError, ScheduledTime, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { jobs } from '../../../lib/cli/job-commands.js';
@@ -46,10 +46,10 @@ function start(options: WithLockDecoratorOptions = {}, schedule = '*/10 * * * *'
   return world.start(jobClass(NAME, decorators, bill, [ScheduledTime()]), { store: storeWithFaults() });
 }
 
-async function startLoop() {
-  const options = { oncePerTick: true, rememberFor: '25m' } as const;
+async function startLoop(further: WithLockDecoratorOptions = {}, schedule = '*/10 * * * *') {
+  const options = { oncePerTick: true, rememberFor: '25m', ...further } as const;
   const Billing = jobClass(NAME, [WithLock('tenant:{1}', options)], bill, [ScheduledTime()]);
-  const Tasks = jobClass('Tasks.tick', [Cron('*/10 * * * *', UTC)], () => billing.bill(undefined, 'a'));
+  const Tasks = jobClass('Tasks.tick', [Cron(schedule, UTC)], () => billing.bill(undefined, 'a'));
   const instance = await world.start([Billing, Tasks], { store: storeWithFaults() });
   const billing = instance.app.get(Billing);
   return instance;
@@ -179,9 +179,55 @@ describe('Runs that could not be recorded before their instance stopped', () => 
     await first.stop();
     expect(await world.operator.jobs()).toMatchObject([{ nextAt: new Date(Number(DUE) + 40 * MINUTE_MS) }]);
   });
+
+  it('are unknown if the instance that has started during the fault stops just after the repair', async () => {
+    const reading = jest.spyOn(world.memory, 'readLogs');
+    await runUnrecordedUntil(32, 'denied');
+    reading.mockRejectedValue(FAULTS.denied);
+    const second = await start();
+    await goTo(70.1);
+    fault = undefined;
+    reading.mockRestore();
+    await second.stop();
+    await start();
+    await goTo(74);
+    expect(await notDone()).toEqual([[10, 30, 'unknown']]);
+  });
+});
+
+it('Each time of a frequent loop in an outage of the whole store is listed as missed', async () => {
+  const { store } = await startLoop({ retryFor: 0 }, '*/15 * * * * *');
+  await goTo(0.1);
+  billed = [];
+  fault = 'away';
+  for (const operation of ['acquire', 'inspect'] as const) store.fail(operation, 'reject');
+  await goTo(1.1);
+  fault = undefined;
+  store.heal();
+  // The next run and the next check come before the skipped calls have found that their marks are missing.
+  store.fail('inspect', 'hang');
+  await goTo(1.6);
+  store.heal();
+  await goTo(3.1);
+  expect([billed[0], await notDone()]).toEqual([1.25, [[0.25, 1, 'missed']]]);
 });
 
 describe('The times of a downtime', () => {
+  it('stay missed for a loop that comes back in an outage of the whole store', async () => {
+    const first = await startLoop();
+    await goTo(1);
+    await first.stop();
+    await goTo(35);
+    fault = 'away';
+    const { store } = await startLoop();
+    store.fail('acquire', 'reject');
+    await goTo(41);
+    fault = undefined;
+    store.heal();
+    await goTo(44);
+    expect([billed, await notDone()]).toEqual([[0, 40], [[10, 30, 'missed']]]);
+  });
+
   it('stay missed if another instance completes one of them while this one asks for their marks', async () => {
     const first = await start();
     await goTo(1);
