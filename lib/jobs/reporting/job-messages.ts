@@ -82,7 +82,7 @@ export function explainIncomplete(job: ReportedJob): string {
   if (retry === 'delayed')
     return 'it is delayed, because the lock store was unavailable or slow, or an instance was busy. An instance keeps trying to start it.';
   if (job.interruptions)
-    return `shutdowns have interrupted it ${job.interruptions} times, and \`catchUp\` keeps repeating it. The job itself may cause these restarts, for example by exceeding a memory limit of PM2 or Kubernetes.`;
+    return `shutdowns have interrupted it ${job.interruptions} times, and \`catchUp\` keeps repeating it. A start that could not be recorded counts too. The job itself may cause these restarts, for example by exceeding a memory limit of PM2 or Kubernetes.`;
   const cause = explainCause(job, incomplete!) + describeOtherCalls(job, incomplete!, hasUnnamedCalls);
   if (blockedBy) return `${cause} ${OBSTACLES[blockedBy]}${blockedBy === 'hanging' ? describeLostAttempts(job) : ''}`;
   if (job.hasUnreachedCalls)
