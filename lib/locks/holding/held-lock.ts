@@ -334,11 +334,6 @@ export class HeldLock extends Lock implements LivingLock {
     return this.#lease.isStale(now(clock), client.sessionRemainingMs) && this.#life.isValid;
   }
 
-  /** Whether only a new grant can give work enough time. */
-  get isWorn(): boolean {
-    return this.#lease.isWorn(now(this.#context.clock));
-  }
-
   /** When the request that got the lock was sent. */
   get heldSince(): Timestamp {
     return this.#lease.heldSince;

@@ -48,13 +48,6 @@ export class Lease {
     return endWithoutRenewal < monotonicEnd(this.heldSince, maxHoldMs, at);
   }
 
-  /** Whether the lock has used up a third of a time that no renewal extends: of `maxHold`, or of a ttl without `autoRenew`. */
-  isWorn(at: Timestamp): boolean {
-    const { autoRenew, ttlMs, maxHoldMs } = this.settings;
-    const limitMs = autoRenew ? maxHoldMs : Math.min(ttlMs, maxHoldMs);
-    return monotonicEnd(this.heldSince, limitMs / RENEWALS_PER_TTL, at) <= at.monotonic;
-  }
-
   /** How much earlier than due a renewal may be sent. */
   get renewalToleranceMs(): number {
     return this.intervalMs * TOLERANCE_FACTOR;
