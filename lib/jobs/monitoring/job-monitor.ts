@@ -140,8 +140,7 @@ export class JobMonitor implements RunObserver {
     const { history, records, ownJobs } = this.jobs;
     if (!history.failures.isPaused) return;
     history.failures.endPause();
-    // Only a read shows which earlier times are unknown, if this instance has started during the fault.
-    for (const { job } of ownJobs.all) void history.inBackground(() => records.update(job, (record) => record));
+    for (const { job } of ownJobs.all) void history.inBackground(() => records.saveFinally(job));
   }
 
   #wakeAt(at: number): void {

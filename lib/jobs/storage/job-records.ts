@@ -148,6 +148,12 @@ export class JobRecords {
     return this.#write(this.#cachedOf(label), () => this.isUnsaved(label));
   }
 
+  /** Like `save`, if no read follows. After a registration without the record, only a read shows which times are unknown. */
+  saveFinally(label: JobLabel): Promise<void> {
+    const isRead = this.#cachedOf(label).unreadBefore === undefined;
+    return isRead ? this.save(label) : this.update(label, (record) => record);
+  }
+
   /** Makes `load` read all runs for a while. */
   requestFullHistory(): void {
     this.#fullHistoryUntil = this.history.now + KEEP_HISTORY_MS;

@@ -170,13 +170,15 @@ describe('Runs that could not be recorded before their instance stopped', () => 
     expect([await notDone(), billed]).toEqual([[], [0, 10, 20, 30, 40, 50, 60, 70, 80, 90]]);
   });
 
-  it('are recorded by the shutdown, if the missing right was granted just before', async () => {
+  it('are recorded by the shutdown without a read, if the missing right was granted just before', async () => {
     const first = await start();
     await goTo(1);
     fault = 'denied';
     await goTo(30.1);
     fault = undefined;
+    const reading = jest.spyOn(world.memory, 'readLogs').mockRejectedValue(FAULTS.denied);
     await first.stop();
+    reading.mockRestore();
     expect(await world.operator.jobs()).toMatchObject([{ nextAt: new Date(Number(DUE) + 40 * MINUTE_MS) }]);
   });
 
