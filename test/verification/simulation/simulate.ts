@@ -8,6 +8,8 @@
  * The exit code is 1 if they differ.
  * `--commit <commit>` alone counts the stories in which that commit breaks each rule. `--commit .` is the working tree. `--shrink` prints the fewest steps of a seed that break its first rule.
  */
+// This comes first, because the modules for comparisons import the package.
+import './stories/global-clock.js';
 import { parseArgs } from 'node:util';
 import { beginMeasurement } from '../../../bench/measurement.js';
 import { markdownTable, writeSection } from '../../../bench/report-page.js';
