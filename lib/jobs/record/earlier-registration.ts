@@ -1,7 +1,7 @@
 import { pausedSpansOf, scheduleIdOf, type JobRecord, type RecordedSchedule } from './job-record.js';
 import type { OpenSpan } from './ledger.js';
-import { subtract } from './span.js';
-import type { OutcomeSpan } from './outcomes.js';
+import { overlaps, subtract } from './span.js';
+import type { Outcomes, OutcomeSpan } from './outcomes.js';
 import type { TimeEntry } from './time-entry.js';
 
 /*
@@ -11,7 +11,7 @@ import type { TimeEntry } from './time-entry.js';
  * - Otherwise, they would start after a later time. So with `times: 'all'`, they are given up, which reports them.
  */
 
-/** The times that the later registration of a schedule has passed over. */
+/** The times that the later registration of a job has passed over. */
 export interface Gap {
   readonly earlier: RecordedSchedule;
   /** The later registration covers the times from this one on. */
@@ -22,13 +22,32 @@ export interface Gap {
 export function joinRegistrations(
   earlier: RecordedSchedule,
   later: RecordedSchedule,
-): { schedule: RecordedSchedule; gap?: Gap } {
+): { schedule: RecordedSchedule; gap: Gap } {
   const { since, nextAt, overdueAt, returnedAt, knownSince = since } = earlier;
   const until = later.knownSince!;
   // A pause or a switch moves `since` on, and the times before it must not start.
   const isUnused = later.since === until && (later.lastRun ?? 0) < until;
-  if (isUnused && !earlier.isOff) return { schedule: { ...later, since, nextAt, overdueAt, returnedAt, knownSince } };
-  return { schedule: { ...later, knownSince }, gap: { earlier, until } };
+  if (!isUnused || earlier.isOff) return { schedule: { ...later, knownSince }, gap: { earlier, until } };
+  // No time is passed over. But the later registration can have settled times whose entries it has not seen.
+  const gap = { earlier: { ...earlier, nextAt: until }, until };
+  return { schedule: { ...later, since, nextAt, overdueAt, returnedAt, knownSince }, gap };
+}
+
+/**
+ * Returns the gaps before later registrations that have another schedule. A time with an outcome shows that the gap is
+ * recorded already, or that the later schedule has replaced the earlier one in the usual way.
+ * @param schedules the one that was confirmed last comes first
+ */
+export function findGapsOfOtherSchedules(schedules: readonly RecordedSchedule[], outcomes: readonly Outcomes[]): Gap[] {
+  return schedules.flatMap((later) => {
+    const { knownSince: until = 0 } = later;
+    const earlier = schedules.find((each) => each !== later && each.seenAt > 0 && each.seenAt < until);
+    if (earlier?.nextAt === undefined) return [];
+    const gap = { first: earlier.nextAt, last: until - 1 };
+    const isKnown = ({ keptFrom, spans }: Outcomes): boolean =>
+      keptFrom > gap.first || spans.some((span) => overlaps(span, gap));
+    return gap.first > gap.last || outcomes.some(isKnown) ? [] : { earlier, until };
+  });
 }
 
 /**

@@ -1,5 +1,6 @@
 import { groupBy } from '../../common/group-by.js';
 import {
+  findGapsOfOtherSchedules,
   inRegisteredBacklog,
   joinRegistrations,
   toGapOutcomes,
@@ -72,13 +73,16 @@ export function merge(record: JobRecord, parts: readonly RecordPart[], now: numb
     schedules.filter(({ seenAt }) => seenAt >= forgottenAt),
     ({ text, zone }) => `${text}\n${zone}`,
   ).map(mergeCopiesOfSchedule);
-  const gaps = registrations.flatMap((registration) => registration.gaps);
+  const current = withFewSchedules(registrations.map(({ schedule }) => schedule));
+  const gaps = [
+    ...registrations.flatMap((registration) => registration.gaps),
+    ...findGapsOfOtherSchedules(current, outcomes),
+  ];
   // A later registration can't have reported the entries of an earlier one, so they enter the ledger when they are dropped.
   const isUnreported = (time: number): boolean =>
     gaps.some(
       ({ until }) => all.every(({ settledBefore: limit = 0 }) => limit <= time || limit >= until) && time < until,
     );
-  const current = withFewSchedules(registrations.map(({ schedule }) => schedule));
   const merged: JobRecord = {
     label: {
       ...label,
@@ -141,7 +145,7 @@ function withEarlierRegistrations(later: RecordedSchedule, copies: readonly Reco
   const joined = joinRegistrations(earlier, later);
   const others = copies.filter(({ since }) => since < earlier.since);
   const { schedule, gaps } = withEarlierRegistrations(joined.schedule, others);
-  return { schedule, gaps: joined.gap ? [joined.gap, ...gaps] : gaps };
+  return { schedule, gaps: [joined.gap, ...gaps] };
 }
 
 function latestOf(copies: readonly RecordedSchedule[]): RecordedSchedule | undefined {

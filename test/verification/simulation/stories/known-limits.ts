@@ -1,5 +1,5 @@
 import { Facts, PATIENCE_MS } from './facts.js';
-import { includesTime, isDuring, type Observations, type Outage } from './observations.js';
+import { includesTime, isDuring, type Observations, type Outage, type Run } from './observations.js';
 import { DAY, hasTime, HOUR, MINUTE } from './story.js';
 
 /** A situation in which the package breaks some rules of the stories. The same rules still count in any other. */
@@ -111,6 +111,18 @@ export const KNOWN_LIMITS: readonly KnownLimit[] = [
       const running = runs.find((run) => isDuring(run, range.at) && includesTime(range, run.time) && run.time < time);
       const staysListed = lists.at(-1)!.ranges.some((times) => includesTime(times, time));
       return running?.life.mode === 'none' && staysListed;
+    },
+  },
+  {
+    name: 'an instance that starts while the history has only a part of its data does not see a pause',
+    reason:
+      'The job then looks new. To wait for the whole history would stop each job, which that policy is meant to avoid.',
+    rules: ['a run starts in a pause', 'a dropped time starts'],
+    example: { scenario: 'partial answers', seed: 60 },
+    applies: (time, { outages }, facts) => {
+      const isInPartialHistory = ({ from, life }: Run): boolean =>
+        outages.some((outage) => outage.style === 'partial' && isDuring(outage, life.from) && isDuring(outage, from));
+      return facts.isPaused(time) && facts.runsFor(time).every(isInPartialHistory);
     },
   },
   {
