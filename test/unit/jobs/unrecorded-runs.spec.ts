@@ -270,6 +270,23 @@ describe('Writes to the history that keep failing', () => {
     }
   });
 
+  it('make `catchUp` ask for its key only twice a minute, and start the run when they work', async () => {
+    const options = { catchUp: { within: '1h', times: 'all' } } as const;
+    const first = await start(options, '0 * * * *');
+    await goTo(1);
+    await first.stop();
+    await goTo(61);
+    fault = 'full';
+    const { store } = await start(options, '0 * * * *');
+    await goTo(63);
+    const attempts = store.calls.acquire;
+    await goTo(66);
+    expect(store.calls.acquire - attempts).toBeLessThanOrEqual(6);
+    fault = undefined;
+    await goTo(66.6);
+    expect(billed).toEqual([0, 60]);
+  });
+
   it('do not pause the history after their warning', async () => {
     await start();
     await goTo(1);
