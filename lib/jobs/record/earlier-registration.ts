@@ -11,7 +11,7 @@ import type { TimeEntry } from './time-entry.js';
  * - Otherwise, they would start after a later time. So with `times: 'all'`, they are given up, which reports them.
  */
 
-/** The times that the later registration of a job has passed over. */
+/** The times that the later registration of a schedule has passed over. */
 export interface Gap {
   readonly earlier: RecordedSchedule;
   /** The later registration covers the times from this one on. */
@@ -34,19 +34,19 @@ export function joinRegistrations(
 }
 
 /**
- * Returns the gaps before later registrations that have another schedule. A time with an outcome shows that the gap is
- * recorded already, or that the later schedule has replaced the earlier one in the usual way.
- * @param schedules the one that was confirmed last comes first
+ * Returns the times that another schedule has had until a later registration. Nobody has looked for their marks, so their
+ * result is unknown. A time with an outcome shows that they are listed already, or that the change was a usual one.
  */
-export function findGapsOfOtherSchedules(schedules: readonly RecordedSchedule[], outcomes: readonly Outcomes[]): Gap[] {
-  return schedules.flatMap((later) => {
-    const { knownSince: until = 0 } = later;
-    const earlier = schedules.find((each) => each !== later && each.seenAt > 0 && each.seenAt < until);
-    if (earlier?.nextAt === undefined) return [];
-    const gap = { first: earlier.nextAt, last: until - 1 };
+export function findTimesOfUnseenSchedule(record: JobRecord, outcomes: readonly Outcomes[]): OutcomeSpan[] {
+  return record.schedules.flatMap((later) => {
+    const { knownSince = 0 } = later;
+    const earlier = record.schedules.find((each) => each !== later);
+    if (earlier?.nextAt === undefined || earlier.seenAt === 0 || earlier.seenAt >= knownSince) return [];
+    const schedule = scheduleIdOf(earlier);
+    const span: OutcomeSpan = { first: earlier.nextAt, last: knownSince - 1, outcome: 'unknown', schedule };
     const isKnown = ({ keptFrom, spans }: Outcomes): boolean =>
-      keptFrom > gap.first || spans.some((span) => overlaps(span, gap));
-    return gap.first > gap.last || outcomes.some(isKnown) ? [] : { earlier, until };
+      keptFrom > span.first || spans.some((other) => overlaps(other, span));
+    return span.first > span.last || outcomes.some(isKnown) ? [] : subtract(span, pausedSpansOf(record));
   });
 }
 

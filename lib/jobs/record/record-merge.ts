@@ -1,6 +1,6 @@
 import { groupBy } from '../../common/group-by.js';
 import {
-  findGapsOfOtherSchedules,
+  findTimesOfUnseenSchedule,
   inRegisteredBacklog,
   joinRegistrations,
   toGapOutcomes,
@@ -73,16 +73,13 @@ export function merge(record: JobRecord, parts: readonly RecordPart[], now: numb
     schedules.filter(({ seenAt }) => seenAt >= forgottenAt),
     ({ text, zone }) => `${text}\n${zone}`,
   ).map(mergeCopiesOfSchedule);
-  const current = withFewSchedules(registrations.map(({ schedule }) => schedule));
-  const gaps = [
-    ...registrations.flatMap((registration) => registration.gaps),
-    ...findGapsOfOtherSchedules(current, outcomes),
-  ];
+  const gaps = registrations.flatMap((registration) => registration.gaps);
   // A later registration can't have reported the entries of an earlier one, so they enter the ledger when they are dropped.
   const isUnreported = (time: number): boolean =>
     gaps.some(
       ({ until }) => all.every(({ settledBefore: limit = 0 }) => limit <= time || limit >= until) && time < until,
     );
+  const current = withFewSchedules(registrations.map(({ schedule }) => schedule));
   const merged: JobRecord = {
     label: {
       ...label,
@@ -123,6 +120,7 @@ export function merge(record: JobRecord, parts: readonly RecordPart[], now: numb
     .filter((done) => ledgers.some(({ open }) => open.some((span) => contains(span, done))));
   if (missed.length + closed.length > 0) ledgers.push({ open: missed, closed });
   outcomes.push({ keptFrom: 0, spans: [...lateCompletions, ...gaps.flatMap((gap) => toGapOutcomes(merged, gap))] });
+  outcomes.push({ keptFrom: 0, spans: findTimesOfUnseenSchedule(merged, outcomes) });
   return compact(merged, ledgers, outcomes, now);
 }
 
