@@ -170,6 +170,16 @@ describe('Runs that could not be recorded before their instance stopped', () => 
     expect([await notDone(), billed]).toEqual([[], [0, 10, 20, 30, 40, 50, 60, 70, 80, 90]]);
   });
 
+  it("are not repeated by `times: 'all'` at any time within its window", async () => {
+    const options = { catchUp: { within: '3h', times: 'all' } } as const;
+    await runUnrecordedUntil(12, 'denied', () => start(options));
+    fault = undefined;
+    await goTo(131);
+    await start(options);
+    await goTo(135);
+    expect(billed).toEqual(Array.from({ length: 14 }, (_, index) => 10 * index));
+  });
+
   it('are recorded by the shutdown without a read, if the missing right was granted just before', async () => {
     const first = await start();
     await goTo(1);
