@@ -126,6 +126,16 @@ export const KNOWN_LIMITS: readonly KnownLimit[] = [
     },
   },
   {
+    name: 'a loop that runs while the history has only a part of its data can stay reported',
+    reason:
+      'Its end is stored without the facts that it answers. Nothing starts again, and an operator can resolve it.',
+    rules: ['the log names a completed time', 'the check names a completed time'],
+    example: { scenario: 'a part of its history', seed: 21 },
+    applies: (time, { isLoop, outages }, facts) =>
+      isLoop === true &&
+      facts.runsFor(time).some((run) => outages.some((each) => each.style === 'partial' && isDuring(each, run.until))),
+  },
+  {
     name: 'a completed run whose end was not recorded looks interrupted once its mark has expired',
     reason: 'Only its start is stored, and its instance has stopped. The advice asks to check what the run has done.',
     rules: REPORTS_OF_A_COMPLETED_RUN,
@@ -141,7 +151,10 @@ export const KNOWN_LIMITS: readonly KnownLimit[] = [
     applies: (time, seen, facts) =>
       facts.runsFor(time).some(({ until, life }) => {
         const failure = findHistoryFailure(seen, until, life.until);
-        const lastRun = seen.runs.findLast((run) => failure && isDuring(failure, run.until) && run.result === 'done');
+        // Nobody can ask for the marks of a schedule that came and went during the failure.
+        const lastRun = seen.runs
+          .filter((run) => run.life.schedule === life.schedule || run.life.until > (failure?.until ?? 0))
+          .findLast((run) => failure && isDuring(failure, run.until) && run.result === 'done');
         if (!failure || !lastRun) return false;
         const expiresAt = lastRun.until + Math.min(Math.max(2 * life.schedule.everyMs, HOUR), DAY);
         // An instance that can't read the history asks for no marks.

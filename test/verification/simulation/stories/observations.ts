@@ -27,6 +27,8 @@ export interface Call {
   readonly tenant: string;
   /** When this execution of the loop has begun. */
   readonly loopFrom: number;
+  /** The same for the first execution that has made a call for this time. Only the rules set it. */
+  readonly firstLoopFrom?: number;
 }
 
 /** A run of a method, or one call of a loop. */

@@ -36,8 +36,12 @@ export function judge(seen: Observations): Verdict {
  * true although one of them is completed.
  */
 function judgeLoop(seen: Observations): Verdict {
+  const runs = seen.runs.map((run) => {
+    const first = seen.runs.find(({ time }) => time === run.time)!;
+    return { ...run, call: { ...run.call!, firstLoopFrom: first.call!.loopFrom } };
+  });
   const verdicts = TENANTS.map((tenant) =>
-    judgeMethod({ ...seen, runs: seen.runs.filter((run) => run.call!.tenant === tenant) }),
+    judgeMethod({ ...seen, runs: runs.filter((run) => run.call.tenant === tenant) }),
   );
   const inAny = (group: keyof Verdict): string[] => [...new Set(verdicts.flatMap((verdict) => verdict[group]))];
   return {
@@ -107,7 +111,10 @@ function judgeStart(run: Run, seen: Observations, facts: Facts): string[] {
   const isRequested = facts.lastRequest(time, at) > (previousAttempt?.from ?? 0);
   const isAutomatic = !isRequested && !mayBeOfRange(run, seen, facts);
   const isDelayed = life.from < time && facts.hasFault(time, time + 1000, life);
-  const isCaughtUp = isAutomatic && !previousAttempt && begunAt > time + MINUTE && !isDelayed;
+  const firstBegunAt = run.call?.firstLoopFrom ?? at;
+  const isCaughtUp = isAutomatic && !previousAttempt && firstBegunAt > time + MINUTE && !isDelayed;
+  // A call that an instance with `catchUp` has begun is meant to start again.
+  const mustStartOnce = life.mode === 'none' && (!run.call || previousAttempt?.life.mode === 'none');
   // `catchUp` and a request may repeat a run whose end could not be stored.
   const isKnownDone = facts.hasFault(time, at) ? facts.isStored(time, at - IN_FLIGHT_MS) : facts.isDone(time, at);
   const periodStart = timesOf(life.schedule, START - 2 * DAY, time - 1).at(-1)!;
@@ -128,7 +135,7 @@ function judgeStart(run: Run, seen: Observations, facts: Facts): string[] {
     'two runs overlap': runs.some((other) => other !== run && isDuring(other, at)),
     'a disabled job runs': life.isDisabled,
     'a run starts in a pause': facts.isPaused(begunAt) && facts.isPaused(begunAt - 1000) && !hasWarnedOfPause,
-    'a time starts twice without catchUp': isAutomatic && previousAttempt !== undefined && life.mode === 'none',
+    'a time starts twice without catchUp': isAutomatic && previousAttempt !== undefined && mustStartOnce,
     'a dropped time starts':
       !isRequested && (facts.isPaused(time) || facts.isOff(time) || facts.isResolved(time, at - 1000)),
     'a range starts a time of another schedule':
