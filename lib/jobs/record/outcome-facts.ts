@@ -54,14 +54,16 @@ export function toOutcomes(record: JobRecord, copies: readonly Outcomes[], keptF
  * Returns the outcomes of entries that the record drops although their times are not settled, unless a span has them. Only
  * a loop needs that. A method gets a span for its times when `nextAt` passes them.
  */
-export function toDroppedSpans(
+export function toSpansOfDroppedEntries(
   record: JobRecord,
   dropped: readonly TimeEntry[],
   copies: readonly Outcomes[],
 ): OutcomeSpan[] {
   if (!JOB_KINDS[record.label.kind].isLoop) return [];
   const stored = copies.flatMap(({ spans }) => spans);
-  const unlisted = dropped.filter(({ time }) => !stored.some((span) => contains(span, spanAt(time))));
+  // A loop that has not come to its first call has no outcome yet.
+  const ended = dropped.filter(({ state }) => state !== 'running');
+  const unlisted = ended.filter(({ time }) => !stored.some((span) => contains(span, spanAt(time))));
   return toEntrySpans(record, unlisted, Infinity);
 }
 

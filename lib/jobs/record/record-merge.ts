@@ -26,7 +26,7 @@ import {
 import { toLedger } from './ledger-facts.js';
 import type { Ledger } from './ledger.js';
 import { contains, spanAt } from './span.js';
-import { mayBeOfOtherKey, toDroppedSpans, toOutcomes } from './outcome-facts.js';
+import { mayBeOfOtherKey, toOutcomes, toSpansOfDroppedEntries } from './outcome-facts.js';
 import { Scopes } from './outcome-scopes.js';
 import type { Outcomes, OutcomeSpan } from './outcomes.js';
 import { firstKeyOf, isFinalFailure, isWaiting, orderOf, RUN_STATES, type TimeEntry } from './time-entry.js';
@@ -237,7 +237,7 @@ function compact(record: JobRecord, ledgers: readonly Ledger[], outcomes: readon
   ];
   // In an outage, a loop has an entry for each of its times, and no span.
   const innerMisses = entries.filter((entry) => entry.time <= now && !past.includes(entry));
-  const dropped = { keptFrom: 0, spans: toDroppedSpans(record, innerMisses, outcomes) };
+  const dropped = { keptFrom: 0, spans: toSpansOfDroppedEntries(record, innerMisses, outcomes) };
   return {
     ...record,
     times,

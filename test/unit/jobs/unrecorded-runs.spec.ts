@@ -46,10 +46,13 @@ function start(options: WithLockDecoratorOptions = {}, schedule = '*/10 * * * *'
   return world.start(jobClass(NAME, decorators, bill, [ScheduledTime()]), { store: storeWithFaults() });
 }
 
-async function startLoop(further: WithLockDecoratorOptions = {}, schedule = '*/10 * * * *') {
+async function startLoop(further: WithLockDecoratorOptions = {}, schedule = '*/10 * * * *', prepare = async () => {}) {
   const options = { oncePerTick: true, rememberFor: '25m', ...further } as const;
   const Billing = jobClass(NAME, [WithLock('tenant:{1}', options)], bill, [ScheduledTime()]);
-  const Tasks = jobClass('Tasks.tick', [Cron(schedule, UTC)], () => billing.bill(undefined, 'a'));
+  const Tasks = jobClass('Tasks.tick', [Cron(schedule, UTC)], async () => {
+    await prepare();
+    await billing.bill(undefined, 'a');
+  });
   const instance = await world.start([Billing, Tasks], { store: storeWithFaults() });
   const billing = instance.app.get(Billing);
   return instance;
@@ -222,6 +225,18 @@ it('Each time of a frequent loop in an outage of the whole store is listed as mi
   store.heal();
   await goTo(3.1);
   expect([billed[0], await notDone()]).toEqual([1.25, [[0.25, 1, 'missed']]]);
+});
+
+it('A frequent loop is not listed if later runs overtake it before its first call', async () => {
+  let preparationMs = 0;
+  await startLoop({}, '*/15 * * * * *', () => new Promise((resolve) => setTimeout(resolve, preparationMs)));
+  await goTo(1.1);
+  preparationMs = 70_000;
+  await goTo(2.6);
+  preparationMs = 0;
+  await goTo(6.1);
+  expect(billed.filter((minute) => minute > 1 && minute < 3)).toHaveLength(7);
+  expect(await notDone()).toEqual([]);
 });
 
 describe('The times of a downtime', () => {
