@@ -103,12 +103,13 @@ export function defineApplication(locks: typeof Locks, options: Options = {}): A
   /** Its provider comes from a factory, so that Nest can't inject the lock manager. */
   function moduleWithHooks(place: string, metadata: Omit<DynamicModule, 'module'> = {}): DynamicModule {
     class Hooks {
-      @locks.WithLock(`hook of ${place}`, manager)
-      async call(): Promise<void> {}
+      // Before Nest 12, a second `close()` runs its hooks beside those of the first, so each hook has its own key.
+      @locks.WithLock(`{0} of ${place}`, manager)
+      async call(_hook: Hook): Promise<void> {}
     }
     for (const hook of HOOKS) {
       async function run(this: Hooks, signal = 'no signal'): Promise<void> {
-        await noteOutcome(`${name} ${place} ${hook}, ${signal}, locked call`, this.call());
+        await noteOutcome(`${name} ${place} ${hook}, ${signal}, locked call`, this.call(hook));
         if (place === 'feature') await inHook?.(hook);
       }
       Object.assign(Hooks.prototype, { [hook]: run });
