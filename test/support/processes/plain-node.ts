@@ -1,4 +1,4 @@
-import { afterAll, beforeAll } from '@jest/globals';
+import { afterAll, afterEach, beforeAll } from '@jest/globals';
 import { ChildProcess } from './child-process.js';
 
 const LONGEST_CALL_MS = 840_000;
@@ -16,18 +16,29 @@ type Call<M extends Functions> = <N extends keyof M & string>(
 export function inPlainNode<M extends Functions>(module: URL): Call<M> {
   let child: ChildProcess;
   let calls = 0;
-  beforeAll(async () => {
+  const unanswered = new Set<number>();
+  const start = async (): Promise<void> => {
     child = await ChildProcess.start('test/support/fixtures/call-exports.ts', {
       args: [module.href],
       needsLoader: true,
     });
     await child.next(undefined, LONGEST_CALL_MS);
+  };
+  beforeAll(start);
+  // The call of a test that has timed out would go on beside the next one, and share its simulated clock.
+  afterEach(async () => {
+    if (unanswered.size === 0) return;
+    unanswered.clear();
+    await child.kill();
+    await start();
   });
   afterAll(() => child.kill());
   return async (name, ...args) => {
     const id = ++calls;
+    unanswered.add(id);
     child.send({ id, name, args });
     const { result, error } = await child.next((reply) => reply.id === id, LONGEST_CALL_MS);
+    unanswered.delete(id);
     if (error !== undefined) throw new Error(error);
     return result;
   };
