@@ -1,7 +1,9 @@
 import { describe, expect, it } from '@jest/globals';
 import { Observations, type Costs } from '../observations.js';
+import { SCENARIOS } from '../scenarios.js';
 import { compare } from './compare.js';
 import { findDifferences } from './differences.js';
+import { Player, StoryTimeoutError } from './player.js';
 
 const [BEFORE, AFTER] = ['0.7.2', '0.7.3'];
 
@@ -33,6 +35,15 @@ describe('The comparison of the stories of 0.7.2 and 0.7.3', () => {
     expect(isSame).toBe(true);
     expect(lines.filter((line) => line.includes(' #1 starts with '))).toHaveLength(2);
     expect(lines).toContain('runs: same');
+  });
+});
+
+describe('The player of stories', () => {
+  it('gives up each story that passes its limit', async () => {
+    const player = new Player(BEFORE, 1);
+    // No other command plays these seeds, so the cache doesn't have them.
+    for (const seed of [1e9, 1e9 + 1])
+      await expect(player.play(seed, SCENARIOS[0]!)).rejects.toBeInstanceOf(StoryTimeoutError);
   });
 });
 

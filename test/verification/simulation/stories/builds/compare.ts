@@ -1,9 +1,10 @@
 import type { Trace } from '../../campaign.js';
+import type { Observations } from '../observations.js';
 import type { Scenario } from '../scenarios.js';
-import { generateStory } from '../story.js';
+import { generateStory, START } from '../story.js';
 import { format, tell } from '../tell.js';
 import { findDifferences, KINDS, type Difference } from './differences.js';
-import { Player } from './player.js';
+import { Player, StoryTimeoutError } from './player.js';
 import { countSeeds, selectScenarios, type Selection } from './selection.js';
 
 /** Plays the same stories on two builds, and prints each difference and a summary. Returns whether there is none. */
@@ -37,15 +38,32 @@ async function compareStory(
   { trace }: Selection,
   print: Trace,
 ): Promise<Difference[]> {
-  const seen = await Promise.all([players[0].play(seed, scenario), players[1].play(seed, scenario)]);
-  for (const [index, { name }] of trace ? players.entries() : []) {
-    print(`${scenario.name}, seed ${seed}, on ${name}:`);
-    for (const line of tell(generateStory(seed, scenario), seen[index]!)) print(`  ${line}`);
+  const [first, second] = await Promise.all(players.map((player) => playWithinLimit(player, seed, scenario)));
+  for (const [index, seen] of trace ? [first, second].entries() : []) {
+    print(`${scenario.name}, seed ${seed}, on ${players[index]!.name}:`);
+    for (const line of seen ? tell(generateStory(seed, scenario), seen) : []) print(`  ${line}`);
   }
-  const differences = findDifferences(...seen);
+  const differences: Difference[] =
+    first && second
+      ? findDifferences(first, second)
+      : [{ kind: 'end of the story', time: START, before: describeEnd(first), after: describeEnd(second) }];
   if (differences.length > 0) print(`${scenario.name}, seed ${seed}:`);
   for (const { kind, time, before, after } of differences) print(`  ${kind}, ${format(time)}: ${before} -> ${after}`);
   return differences;
+}
+
+/** Returns undefined for a story that takes too long, so that the comparison goes on with the next one. */
+async function playWithinLimit(player: Player, seed: number, scenario: Scenario): Promise<Observations | undefined> {
+  try {
+    return await player.play(seed, scenario);
+  } catch (error) {
+    if (error instanceof StoryTimeoutError) return undefined;
+    throw error;
+  }
+}
+
+function describeEnd(seen: Observations | undefined): string {
+  return seen ? 'ends' : 'does not end in time';
 }
 
 function summarize(found: ReadonlyMap<number, readonly Difference[]>): string[] {

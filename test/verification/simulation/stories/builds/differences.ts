@@ -20,6 +20,7 @@ const START_TOLERANCE_MS = 1000;
 const COST_GROWTH = 1.5;
 
 export const KINDS = [
+  'end of the story',
   'runs',
   'start of a run',
   'check',

@@ -18,6 +18,10 @@ const NODE_FLAGS = [
 ];
 /** These files have no effect on what a story of a given scenario shows, so their changes keep the cache valid. */
 const NOT_PLAYED = /^(builds\b|(facts|known-limits|rules|scenarios|tell|simulation)\.ts$)|\.spec\.ts$/;
+/** A story needs a few seconds at most, unless the build repeats something in a tight loop for simulated days. */
+const STORY_LIMIT_MS = 120_000;
+
+export class StoryTimeoutError extends Error {}
 
 /** Plays stories on one build. It keeps what it has seen, for as long as `lib` and the stories stay the same. */
 export class Player {
@@ -27,7 +31,10 @@ export class Player {
   #process: ChildProcess | undefined;
 
   /** @param revision a released version, anything that names a commit for git, or `.` for the files in `lib`. */
-  constructor(revision = '.') {
+  constructor(
+    revision = '.',
+    private readonly limitMs = STORY_LIMIT_MS,
+  ) {
     const isCommit = revision !== '.';
     const folder = isCommit ? commitFolder(revision) : root;
     this.name = isCommit ? revision : 'the working tree';
@@ -59,6 +66,7 @@ export class Player {
 
   close(): void {
     this.#process?.kill('SIGKILL');
+    this.#process = undefined;
   }
 
   #request(request: Request): Promise<Observations> {
@@ -67,8 +75,16 @@ export class Player {
       serialization: 'advanced',
     }));
     return new Promise((resolve, reject) => {
-      const fail = (): void => reject(new Error(`Seed ${request.seed} has ended the process of ${this.name}.`));
+      const timer = setTimeout(() => {
+        reject(new StoryTimeoutError(`Seed ${request.seed} did not end on ${this.name} in ${this.limitMs / 1000} s.`));
+        this.close();
+      }, this.limitMs);
+      const fail = (): void => {
+        clearTimeout(timer);
+        reject(new Error(`Seed ${request.seed} has ended the process of ${this.name}.`));
+      };
       child.once('exit', fail).once('message', (seen: Observations) => {
+        clearTimeout(timer);
         child.off('exit', fail);
         resolve(seen);
       });
