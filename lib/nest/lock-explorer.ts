@@ -9,8 +9,13 @@ import { importOf, lockManagerToken } from './decorators/inject-lock-manager.dec
 import { electionOf } from './decorators/leader-election.decorator.js';
 import { argumentConflict, FENCING_TOKEN, lockParameters } from './decorators/lock-parameter.decorators.js';
 import { findProvider, onProvidedInstance, type InstanceWrapper, type NestModule } from './internals/container.js';
-import { isRouteHandler, receivesAllMessageArguments } from './internals/handler-metadata.js';
-import { hasListenerDecorator, letsErrorsEscape } from './internals/listeners.js';
+import {
+  isBullHandler,
+  isEventsHandler,
+  isRouteHandler,
+  receivesAllMessageArguments,
+} from './internals/handler-metadata.js';
+import { hasListenerDecorator, isListener, letsErrorsEscape } from './internals/listeners.js';
 import { isQueueProcessor } from './internals/queue-workers.js';
 import { removeInheritedResponse } from './internals/response-argument.js';
 import { checkMessageHandler } from './internals/startup-check.js';
@@ -136,6 +141,29 @@ function checkClass(classPrototype: object | null | undefined): void {
     }
   }
   checkedClasses.add(classPrototype);
+}
+
+/** Warns of methods that never run, because their caller ignores the Observable that would acquire the lock. */
+export function warnOfUnreadObservables(modules: Iterable<NestModule>, manager: string | undefined): void {
+  for (const type of classesOf(modules)) {
+    for (const method of lockedMethodsOf(type.prototype as object)) {
+      if (method.manager !== manager || !method.returnsObservable || !isResultIgnored(type, method)) continue;
+      logger.warn(
+        `${describeMethod(type, method.name)} never runs for its jobs or events, because it has @WithLock and returns an Observable, to which nobody subscribes. ` +
+          'Make the method async, and await the Observable with `lastValueFrom(observable, { defaultValue: undefined })`.',
+      );
+    }
+  }
+}
+
+function isResultIgnored(type: Type, { prototype, name }: LockedMethod): boolean {
+  const handler = decoratedMethod(prototype, name);
+  const instance = Object.create(type.prototype as object) as object;
+  // A method that overrides this one may subscribe.
+  if (Reflect.get(instance, name) !== handler) return false;
+  if (name === 'process' && isQueueProcessor(instance)) return true;
+  if (name === 'handle' && isEventsHandler(type)) return true;
+  return isBullHandler(handler) || isListener(handler, instance, name);
 }
 
 /** Warns of keys that several scheduled methods share, or several classes that inherit one method. */
