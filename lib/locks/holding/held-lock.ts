@@ -218,12 +218,12 @@ export class HeldLock extends Lock implements LivingLock {
   }
 
   /**
-   * Aborts the signal before the release of work that has thrown, because other branches of a `Promise.all` still run.
+   * Aborts the signal before the release of work that has thrown or was cancelled, because its promises can still run.
    * The lock is not lost. Re-entered calls share the signal, so it aborts when the last of them has ended.
    */
-  abortRemainingWork(): void {
+  abortRemainingWork(explanation: string = WORK_HAS_THROWN): void {
     if (this.isReentered) this.#innerHolders!.outerFailed();
-    else this.#life.abortSignal(this.loss ?? this.toLostError('released', WORK_HAS_THROWN));
+    else this.#life.abortSignal(this.loss ?? this.toLostError('released', explanation));
   }
 
   /** Like `release`, but `send` sends the request that ends the lock. */

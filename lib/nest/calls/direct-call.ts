@@ -1,3 +1,5 @@
+import { leaveUndone } from '../../locks/holding/held-lock.js';
+import { isResolver } from '../internals/handler-metadata.js';
 import { callForRequest } from './http-call.js';
 import type { Caller, MethodCall } from './method-call.js';
 import { callAsObservable } from './observable-call.js';
@@ -12,5 +14,10 @@ export const directCaller: Caller = { call: callDirectly };
 export function callDirectly(call: MethodCall): unknown {
   if (call.method.returnsObservable) return callAsObservable(call);
   if (call.response) return callForRequest(call, call.response);
-  return call.withLock(async (lock) => call.refuseStream(await call.invokeAsync(lock)));
+  return call.withLock(async (lock) => {
+    const result = await call.invokeAsync(lock);
+    // GraphQL treats a returned error like a thrown one.
+    if (result instanceof Error && isResolver(call.handler)) leaveUndone(lock);
+    return call.refuseStream(result);
+  });
 }

@@ -9,6 +9,7 @@ import { type HttpResponse } from './http-response.js';
 import { logger } from './logger.js';
 
 import type { MethodCall } from './method-call.js';
+import { StreamedResult } from './streamed-result.js';
 
 /** Resolves with the result as soon as Nest can send it, but holds the lock until the response has been sent. */
 export function callForRequest(call: MethodCall, response: HttpResponse): Promise<unknown> {
@@ -19,14 +20,17 @@ export function callForRequest(call: MethodCall, response: HttpResponse): Promis
       try {
         // Only work with `once` needs to know whether it has failed.
         const result = await (call.method.workNameOf
-          ? response.watchHandler(() => invokeToEnd(call, lock))
+          ? response.watchHandler(call.args, () => invokeToEnd(call, lock))
           : call.invokeAsync(lock));
         if (response.hasHandlerFailed(result)) leaveUndone(lock);
         if (!response.isStreamed(result)) return result;
         removeLimits ??= limitResponse(call, response, lock);
+        const streamed = new StreamedResult(call, lock, result);
         // Nest sends the response only when it has the result.
-        resolve(bindToContext(result));
-        return await waitUntilSent(response, lock);
+        resolve(streamed.value);
+        await waitUntilSent(response, lock);
+        removeLimits();
+        return await streamed.responseEnded();
       } finally {
         removeLimits?.();
       }
@@ -80,22 +84,6 @@ export function limitResponse(call: MethodCall, response: HttpResponse, lock: Lo
     removeLossListener();
     stopTimer();
   };
-}
-
-/**
- * Makes the code of an Observable or a generator run in the async context of the method, where `LockManager.current()`
- * returns its lock. Nest runs this code after the method has returned.
- */
-function bindToContext(result: unknown): unknown {
-  const context = new AsyncResource('LockedResponse');
-  if (isObservable(result)) {
-    return new Observable((subscriber) => context.runInAsyncScope(() => result.subscribe(subscriber)));
-  }
-  if (Object.prototype.toString.call(result) !== '[object AsyncGenerator]') return result;
-  const generator = result as AsyncGenerator;
-  const next = generator.next.bind(generator);
-  generator.next = (...args) => context.runInAsyncScope(next, undefined, ...args);
-  return generator;
 }
 
 /** Work whose response reports an error or breaks off is not done, because the client sends its request again. */

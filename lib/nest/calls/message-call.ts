@@ -1,3 +1,4 @@
+import { AsyncResource } from 'node:async_hooks';
 import { isObservable, Observable, Subject } from 'rxjs';
 import { setImmediate } from '../../common/runtime.js';
 import { isGrpcStreamMethod } from '../internals/handler-metadata.js';
@@ -16,7 +17,8 @@ export const messageCaller: Caller = {
     currentDelivery()?.handlerCalled(call.args);
     const index = isGrpcStreamMethod(call.handler) ? call.args.findIndex(isObservable) : -1;
     if (index >= 0) call.args[index] = keepUntilRead(call.args[index] as Observable<unknown>);
-    return callDirectly(call);
+    const result = callDirectly(call);
+    return call.method.workNameOf && isObservable(result) ? emitOutsideOfLock(result) : result;
   },
 
   onRefused(call, error) {
@@ -30,9 +32,20 @@ export const messageCaller: Caller = {
     resumeStream(call);
   },
 
-  onGranted: (call) => currentDelivery()?.granted(call.instanceName),
+  onGranted: (call, lock) => currentDelivery()?.granted(call.instanceName, lock),
   onReleased: resumeStream,
 };
+
+/** Otherwise, the `nack` of an interceptor that fails after the work would look like that of the handler. */
+function emitOutsideOfLock(values: Observable<unknown>): Observable<unknown> {
+  return new Observable((subscriber) =>
+    values.subscribe({
+      next: AsyncResource.bind((value: unknown) => subscriber.next(value)),
+      error: (error: unknown) => subscriber.error(error),
+      complete: () => subscriber.complete(),
+    }),
+  );
+}
 
 /** A stream that the method has not read is still paused, and would never close. */
 function resumeStream(call: MethodCall): void {

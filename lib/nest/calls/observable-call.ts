@@ -1,9 +1,11 @@
-import { defer, EMPTY, isObservable, Observable, Subscription, type Subscriber } from 'rxjs';
+import { defer, EMPTY, isObservable, Observable, type Subscriber } from 'rxjs';
+import { leaveUndone } from '../../locks/holding/held-lock.js';
 import type { Lock } from '../../locks/lock.js';
 import { isServerSentEvents } from '../internals/handler-metadata.js';
 
 import { callForRequest, limitResponse, waitUntilSent } from './http-call.js';
 import { type MethodCall } from './method-call.js';
+import { ObservableWork } from './observable-work.js';
 
 /** For a method that returns an Observable. Each subscription acquires the lock and calls the method. */
 export function callAsObservable(call: MethodCall): Observable<unknown> | Promise<unknown> {
@@ -22,8 +24,10 @@ function subscribe(call: MethodCall, subscriber: Subscriber<unknown>): void {
   const controller = new AbortController();
   subscriber.add(() => controller.abort());
   const forward = async (lock: Lock): Promise<void> => {
-    if (subscriber.closed) return;
-    const lastValue = await forwardValues(call, lock, subscriber);
+    if (subscriber.closed) return leaveUndone(lock);
+    const work = new ObservableWork(call, lock, subscriber);
+    work.start(() => invokeForObservable(call, lock));
+    const lastValue = await work.outcome;
     if (!response) return void call.refuseStream(lastValue);
     if (!response.isStreamed(lastValue)) return;
     const removeLimits = limitResponse(call, response, lock);
@@ -44,40 +48,10 @@ function subscribe(call: MethodCall, subscriber: Subscriber<unknown>): void {
   );
 }
 
-/** Forwards the values of the method's Observable. Resolves with the last one. Rejects when the lock is lost. */
-function forwardValues(call: MethodCall, lock: Lock, subscriber: Subscriber<unknown>): Promise<unknown> {
-  return new Promise((resolve, reject) => {
-    const source = new Subscription();
-    let lastValue: unknown;
-    let hasValue = false;
-    const onLoss = (): void => {
-      source.unsubscribe();
-      reject(lock.signal.reason as Error);
-    };
-    subscriber.add(() => {
-      // Work that was cancelled is not done. `firstValueFrom` also unsubscribes, but it has the result.
-      if (hasValue || !call.method.workNameOf) resolve(lastValue);
-      else reject(new Error('The caller has unsubscribed before the first value.'));
-    });
-    subscriber.add(source);
-    // An endless stream must stop when another instance can start the same stream.
-    source.add(call.onLoss(lock, onLoss));
-    const values = call.invoke(lock);
-    if (!isObservable(values)) {
-      throw new TypeError(
-        `${call.name} is declared to return an Observable, but returned something else. Return an Observable, or declare the type that it returns.`,
-      );
-    }
-    source.add(
-      values.subscribe({
-        next: (value) => {
-          lastValue = value;
-          hasValue = true;
-          subscriber.next(value);
-        },
-        error: reject,
-        complete: () => resolve(lastValue),
-      }),
-    );
-  });
+function invokeForObservable(call: MethodCall, lock: Lock): Observable<unknown> {
+  const values = call.invoke(lock);
+  if (isObservable(values)) return values;
+  throw new TypeError(
+    `${call.name} is declared to return an Observable, but returned something else. Return an Observable, or declare the type that it returns.`,
+  );
 }

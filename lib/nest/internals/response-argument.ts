@@ -23,6 +23,7 @@ const addedParameters = new WeakSet<RouteParamMetadata>();
  */
 export class ResponseArgument {
   #index: number | undefined;
+  #nextIndex: number | undefined;
   #isAdded = false;
   #isSentByHandler = false;
 
@@ -35,6 +36,7 @@ export class ResponseArgument {
     const ofKind = (kind: number) => parameters.find(([key]) => key.startsWith(`${kind}:`))?.[1];
     const declared = ofKind(RouteParamtypes.RESPONSE);
     this.#isSentByHandler = (declared ?? ofKind(RouteParamtypes.NEXT)) !== undefined && !passthrough;
+    this.#nextIndex = ofKind(RouteParamtypes.NEXT)?.index;
     this.#isAdded = !declared;
     this.#index = declared?.index ?? Math.max(-1, ...parameters.map(([, { index }]) => index)) + 1;
     if (declared) return;
@@ -53,7 +55,11 @@ export class ResponseArgument {
     const response = (argument?.raw ?? argument) as ServerResponse | undefined;
     if (typeof response?.writableEnded !== 'boolean' || !response.req) return undefined;
     if (this.#isAdded) args.length = this.#index;
-    return new HttpResponse(response, this.#isSentByHandler, !this.#isAdded);
+    return new HttpResponse(response, argument?.raw ? argument : undefined, {
+      isSentByHandler: this.#isSentByHandler,
+      isKnownToHandler: !this.#isAdded,
+      nextIndex: this.#nextIndex,
+    });
   }
 }
 

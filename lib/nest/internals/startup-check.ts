@@ -20,6 +20,7 @@ import { canFindMicroservices } from './microservices.js';
 import { isBullMqModule, PROCESSOR_METADATA } from './queue-workers.js';
 import { knowsResponseParameters } from './response-argument.js';
 import { isSchedulerModule } from './scheduler.js';
+import { canFindPromises } from './subscriptions.js';
 import { warnOfVersion } from './unsupported-version.js';
 
 /** Private members of another package that one feature needs. */
@@ -66,6 +67,11 @@ const REQUIREMENTS: readonly Requirement[] = [
     packageName: '@nestjs/common',
     effect: 'A route handler can release its lock before its response is sent, and `once` can miss a failed request.',
     isMet: knowsRouteMetadata,
+  },
+  {
+    packageName: 'rxjs',
+    effect: 'A caller that unsubscribes from a locked Observable can free its key while a promise still runs.',
+    isMet: canFindPromises,
   },
   {
     packageName: '@nestjs/schedule',

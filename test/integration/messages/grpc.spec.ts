@@ -6,7 +6,7 @@ import { DistributedLockModule, LockManager, MemoryStore, WithLock } from 'nestj
 import { FaultyStore } from 'nestjs-fenced-lock/testing';
 import { once } from 'node:events';
 import type { Readable } from 'node:stream';
-import { lastValueFrom, map, Observable, Subject, toArray } from 'rxjs';
+import { defer, lastValueFrom, map, Observable, Subject, toArray } from 'rxjs';
 import { freePort } from '../../support/servers/free-port.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 import { deferred } from '../nest/deferred.js';
@@ -21,6 +21,7 @@ const joinIds = (orders: Order[]): Order => ({ id: orders.map(({ id }) => id).jo
 @Controller()
 class Payments {
   readonly started = deferred();
+  readonly cancelled = deferred();
   readonly mayEnd = deferred();
 
   @GrpcMethod('Payments')
@@ -30,6 +31,13 @@ class Payments {
     this.started.resolve();
     await this.mayEnd.promise;
     return order;
+  }
+
+  @GrpcMethod('Payments')
+  @WithLock('watched', { once: 'charge' })
+  watch(order: Order, _metadata: unknown, call: Readable): Observable<Order> {
+    call.once('cancelled', () => setImmediate(() => this.cancelled.resolve()));
+    return defer(() => this.charge(order));
   }
 
   @GrpcStreamMethod('Payments')
@@ -85,6 +93,18 @@ describe('A locked gRPC method', () => {
     expect(await charge({ id: 'declined' })).toBe('UNKNOWN');
     store.fail('acquire', 'reject');
     expect(await charge({ id: 'free' })).toBe('UNAVAILABLE');
+  });
+
+  it('completes the promise behind its Observable under the lock if the client cancels', async () => {
+    const { app, client, other } = await start();
+    const payments = app.get(Payments);
+    const call = client['watch']!({ id: 'A' }).on('error', () => undefined);
+    await payments.started.promise;
+    call.cancel();
+    await payments.cancelled.promise;
+    expect(await other.isLocked('watched')).toBe(true);
+    payments.mayEnd.resolve();
+    expect(await other.withLock('watched', { wait: '1m' }, () => other.isDone('watched', 'charge'))).toBe(true);
   });
 
   it.each(['import', 'importAsync', 'echo'])('gets each message that %s has received while it waited', async (name) => {

@@ -99,6 +99,24 @@ class Orders {
     setTimeout(() => context.getChannelRef().ack(context.getMessage()), 300);
   }
 
+  @EventPattern('returned')
+  @WithLock('order:{0.id}', { once: 'bill', wait: '1m' })
+  async returned(@Payload() order: Order, @Ctx() context: any): Promise<void> {
+    if (context.getMessage().fields.redelivered) this.handle(order, context);
+    else context.getChannelRef().nack(context.getMessage());
+  }
+
+  @EventPattern('disconnected')
+  @WithLock('order:{0.id}', { once: 'bill', wait: '1m' })
+  async disconnected(@Payload() order: Order, @Ctx() context: any): Promise<void> {
+    if (!context.getMessage().fields.redelivered) {
+      const channel = context.getChannelRef();
+      channel.connection.stream.destroy(new Error('The network is down.'));
+      await new Promise((resolve) => channel.once('close', resolve));
+    }
+    this.handle(order, context);
+  }
+
   private handle({ id }: Order, context: RmqContext): void {
     this.handled.push(id);
     context.getChannelRef().ack(context.getMessage());
@@ -164,6 +182,15 @@ export function describeAcknowledgments(url: () => string): void {
       await eventually(() => expect(handled).toEqual(['taken', 'free']));
       await expectLeft(0, 0);
       expect(warnings).toEqual(expectedWarnings);
+    });
+
+    it.each(['returned', 'disconnected'])('completes work with `once` exactly once (%s)', async (pattern) => {
+      const { emit, handled, expectLeft } = await start();
+      emit(pattern, 'first');
+      emit('plain', 'last');
+      await eventually(() => expect(handled).toContain('last'));
+      expect(handled).toEqual(['first', 'last']);
+      await expectLeft(0, 0);
     });
 
     it('acknowledges events that are skipped or done', async () => {

@@ -21,6 +21,8 @@ export function testNestApplication(app: Application, resolutions: Readonly<Reco
 
   it('locks on Redis', () => app.node('redis.cjs'));
 
+  it('finds the promises behind an Observable of its rxjs', () => app.node('observables.cjs'));
+
   it('knows the scheduled times of @nestjs/schedule', () => app.node('schedule.cjs', '@nestjs/schedule'));
 
   it('reports its health to @nestjs/terminus', () => app.node('terminus.cjs'));

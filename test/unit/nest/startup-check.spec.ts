@@ -12,6 +12,7 @@ import { Test, type TestingModule } from '@nestjs/testing';
 import { CronJob, CronTime } from 'cron';
 import { DistributedLockModule, MemoryStore, WithLock } from 'nestjs-fenced-lock';
 import { LockingTestingModule } from 'nestjs-fenced-lock/testing';
+import { Subscription } from 'rxjs';
 import { tickAt } from '../../../lib/nest/internals/cron-job.js';
 import { checkInternals } from '../../../lib/nest/internals/startup-check.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
@@ -86,6 +87,14 @@ describe('The check of private members', () => {
     const modules = (await compile()).get(ModulesContainer);
     without(owner, member, () => checkInternals(modules));
     expect(warnings).toEqual([expect.stringMatching(warning)]);
+  });
+
+  it('notices that rxjs keeps its teardowns in another place', async () => {
+    const modules = (await compile()).get(ModulesContainer);
+    const add = jest.spyOn(Subscription.prototype, 'add').mockReturnValue();
+    checkInternals(modules);
+    add.mockRestore();
+    expect(warnings).toEqual([expect.stringMatching(/rxjs is not supported\. A caller that unsubscribes/)]);
   });
 
   it.each(['method', '__sse__', '__routeArguments__', '__responsePassthrough__'])(

@@ -23,6 +23,8 @@ class RecordingAcknowledgment implements Acknowledgment {
   #onSettled!: () => void;
   readonly settled = new Promise<void>((resolve) => (this.#onSettled = resolve));
 
+  handlerBegins(): void {}
+
   accept(): void {
     this.#settle('accepted', 'accepted');
   }
@@ -259,7 +261,7 @@ describe('A timer that a handler has started', () => {
 
 describe('A message whose handler was refused', () => {
   it.each([
-    ['gets the lock in a second call', (delivery: Delivery) => delivery.granted('Orders.bill'), []],
+    ['gets the lock in a second call', (delivery: Delivery) => delivery.granted('Orders.bill', {} as never), []],
     ['is skipped in a second call', (delivery: Delivery) => delivery.skipped('Orders.bill'), ['accepted']],
   ])('does not go back to its queue if the handler %s', async (_, callAgain, outcomes) => {
     const acknowledgment = new RecordingAcknowledgment();

@@ -16,6 +16,7 @@ export class RecordingChannel extends EventEmitter {
   readonly outcomes: ('acknowledged' | 'requeued' | 'discarded')[] = [];
   #onMessage: ((message: Message) => unknown) | undefined;
   #lastTag = 0;
+  #error: Error | undefined;
 
   /** Resolves when the server has called the handlers. */
   async deliver(pattern: string, data: object): Promise<void> {
@@ -30,7 +31,27 @@ export class RecordingChannel extends EventEmitter {
 
   async cancel(): Promise<void> {}
 
+  /** Like `amqplib` after its connection has dropped. */
+  disconnect(): void {
+    this.#error = Object.assign(new Error('Channel closed'), { name: 'IllegalOperationError' });
+    this.emit('close');
+  }
+
+  ackAll(): void {
+    if (this.#error) throw this.#error;
+    this.outcomes.push('acknowledged');
+  }
+
+  nackAll(): void {
+    this.outcomes.push('requeued');
+  }
+
+  reject(_message: Message, requeue: boolean): void {
+    this.outcomes.push(requeue ? 'requeued' : 'discarded');
+  }
+
   ack(): void {
+    if (this.#error) throw this.#error;
     this.outcomes.push('acknowledged');
   }
 

@@ -1,0 +1,90 @@
+import { AsyncResource } from 'node:async_hooks';
+import { isObservable, Observable, type Subscriber, type Subscription } from 'rxjs';
+import { afterPromises } from '../../common/runtime.js';
+import { leaveUndone } from '../../locks/holding/held-lock.js';
+import type { Lock } from '../../locks/lock.js';
+import { isServerSentEvents } from '../internals/handler-metadata.js';
+import type { MethodCall } from './method-call.js';
+import { ObservableWork } from './observable-work.js';
+
+/**
+ * The result of a route handler, which Nest reads after the handler has returned. The code of an Observable or a
+ * generator runs in the async context of the handler, where `LockManager.current()` returns its lock.
+ */
+export class StreamedResult {
+  /** What Nest gets in place of the result. */
+  readonly value: unknown;
+  readonly #context = new AsyncResource('LockedResponse');
+  readonly #isEventStream: boolean;
+  #hasSentAllEvents = false;
+  #work: ObservableWork | undefined;
+
+  constructor(
+    private readonly call: MethodCall,
+    private readonly lock: Lock,
+    result: unknown,
+  ) {
+    this.#isEventStream = isServerSentEvents(call.handler);
+    if (isObservable(result)) this.value = this.#bindObservable(result);
+    else this.value = isAsyncGenerator(result) ? this.#bindGenerator(result) : result;
+  }
+
+  /** Call this when the response has ended. Resolves when the lock can be released. */
+  async responseEnded(): Promise<void> {
+    if (!isObservable(this.value)) return;
+    if (this.#isEventStream) {
+      // Nest ends an event stream with the status 200, even after an error or a disconnect.
+      if (!this.#hasSentAllEvents) leaveUndone(this.lock);
+    } else {
+      // If the client had left before the handler returned, Nest has yet to subscribe.
+      await new Promise<void>(afterPromises);
+      await this.#work?.outlastClient();
+    }
+  }
+
+  #bindObservable(values: Observable<unknown>): Observable<unknown> {
+    return new Observable((subscriber) =>
+      this.#context.runInAsyncScope(() =>
+        this.#isEventStream ? this.#forwardEvents(values, subscriber) : this.#startWork(values, subscriber),
+      ),
+    );
+  }
+
+  #startWork(values: Observable<unknown>, subscriber: Subscriber<unknown>): void {
+    this.#work = new ObservableWork(this.call, this.lock, subscriber);
+    this.#work.start(() => values);
+    this.#work.outcome.then(
+      () => subscriber.complete(),
+      (error: unknown) => subscriber.error(error),
+    );
+  }
+
+  #forwardEvents(events: Observable<unknown>, subscriber: Subscriber<unknown>): Subscription {
+    if (!this.call.method.workNameOf) return events.subscribe(subscriber);
+    const onLastEvent = (): void => {
+      this.#hasSentAllEvents = !this.call.response!.isDisconnected;
+    };
+    return events.subscribe({
+      next: (event) => {
+        subscriber.next(event);
+        // An interceptor with `take` has all the events that it wants.
+        if (subscriber.closed) onLastEvent();
+      },
+      error: (error: unknown) => subscriber.error(error),
+      complete: () => {
+        onLastEvent();
+        subscriber.complete();
+      },
+    });
+  }
+
+  #bindGenerator(generator: AsyncGenerator): AsyncGenerator {
+    const next = generator.next.bind(generator);
+    generator.next = (...args) => this.#context.runInAsyncScope(next, undefined, ...args);
+    return generator;
+  }
+}
+
+function isAsyncGenerator(value: unknown): value is AsyncGenerator {
+  return Object.prototype.toString.call(value) === '[object AsyncGenerator]';
+}

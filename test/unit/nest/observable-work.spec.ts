@@ -1,0 +1,228 @@
+import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { Logger } from '@nestjs/common';
+import { Mutation } from '@nestjs/graphql';
+import { MessagePattern } from '@nestjs/microservices';
+import { LockManager, WithLock } from 'nestjs-fenced-lock';
+import * as rx from 'rxjs';
+import { Observable } from 'rxjs';
+import { managerProperty } from '../../../lib/nest/decorators/inject-lock-manager.decorator.js';
+import { manualLocks, steal } from '../../support/locks/manual-locks.js';
+
+type Source = () => Observable<unknown>;
+
+const ONCE = { once: 'pay' };
+
+let setup: ReturnType<typeof manualLocks>;
+let logs: string[];
+let signal: AbortSignal;
+let startedSteps: number;
+
+beforeEach(() => {
+  setup = manualLocks();
+  logs = [];
+  startedSteps = 0;
+  for (const level of ['warn', 'error'] as const) {
+    jest.spyOn(Logger.prototype, level).mockImplementation((message) => void logs.push(message));
+  }
+});
+afterEach(() => void jest.restoreAllMocks());
+
+function locked(source: Source, options = {}, key = 'account', decorator: MethodDecorator = () => undefined) {
+  class Wallet {
+    @decorator
+    @WithLock(key, options)
+    pay(): Observable<unknown> {
+      signal = LockManager.current()!.signal;
+      return source();
+    }
+  }
+  return Object.assign(new Wallet(), { [managerProperty()]: setup.locks }).pay();
+}
+
+function step(ms = 1000): Promise<void> {
+  startedSteps++;
+  return new Promise((resolve) => setup.runtime.timers.start(resolve, ms));
+}
+
+/** Unlike a step, it stops when its subscriber leaves. */
+const request = (ms: number) =>
+  new Observable((subscriber) => setup.runtime.timers.start(() => rx.of('reply').subscribe(subscriber), ms));
+const failingStep = (ms: number) => step(ms).then(() => Promise.reject(new Error('Declined.')));
+const threeSteps = () => rx.range(0, 3).pipe(rx.concatMap(() => step()));
+const advance = (ms: number) => setup.runtime.advance(ms);
+const isBusy = async () => (await setup.memory.inspect('account')).locked;
+const isDone = (key = 'account') => setup.locks.isDone(key, 'pay');
+
+async function* endlessSteps() {
+  for (;;) yield await step();
+}
+
+async function leaveAfter(ms: number, values: Observable<unknown>): Promise<void> {
+  const subscription = values.subscribe();
+  await advance(ms);
+  subscription.unsubscribe();
+  await advance(0);
+}
+
+async function expectBusyFor(ms: number): Promise<void> {
+  await advance(ms - 1);
+  expect(await isBusy()).toBe(true);
+  await advance(1);
+  expect(await isBusy()).toBe(false);
+}
+
+describe('A locked Observable whose caller leaves while a promise runs', () => {
+  it.each<[string, Source, number]>([
+    ['a promise', () => rx.from(step()), 1],
+    ['a promise behind operators', () => rx.defer(step).pipe(rx.map(String), rx.retry(1)), 1],
+    ['a promise after a promise', () => rx.from(step(500)).pipe(rx.switchMap(() => step(500))), 2],
+    ['a request after a promise', () => rx.from(step(500)).pipe(rx.switchMap(() => request(500))), 1],
+    ['a stream after a promise', () => rx.from(step()).pipe(rx.switchMap(() => new rx.BehaviorSubject(1))), 1],
+    ['the first of several steps', threeSteps, 1],
+    ['forkJoin', () => rx.forkJoin([step(), request(10)]), 1],
+    ['parallel promises', () => rx.of(200, 1000, 600, 5000).pipe(rx.mergeMap((ms) => step(ms), 3)), 3],
+    ['a promise beside a progress report', () => rx.merge(step(), request(500)), 1],
+    ['an async iterator', () => rx.from(endlessSteps()), 1],
+    ['another locked Observable', () => locked(() => rx.from(step()), {}, 'inner'), 1],
+    ['a locked Observable with the same key', () => locked(() => rx.from(step()), { reentrant: true }), 1],
+    [
+      'parallel locked Observables',
+      () => rx.of(200, 1000).pipe(rx.mergeMap((ms) => locked(() => rx.from(step(ms)), {}, `inner:${ms}`))),
+      2,
+    ],
+  ])('keeps its key for %s, and starts no step after its first value', async (_, source, steps) => {
+    await leaveAfter(100, locked(source));
+    await expectBusyFor(900);
+    await advance(60_000);
+    expect({ startedSteps, logs, isAborted: signal.aborted }).toEqual({
+      startedSteps: steps,
+      logs: [],
+      isAborted: false,
+    });
+  });
+
+  it('keeps its key if the method itself makes the caller leave', async () => {
+    const left = new rx.Subject<void>();
+    const source = () => {
+      left.next();
+      return rx.from(step());
+    };
+    locked(source).pipe(rx.takeUntil(left)).subscribe();
+    await expectBusyFor(1000);
+  });
+
+  it('completes work with `once`, and leaves its marker', async () => {
+    await leaveAfter(100, locked(threeSteps, ONCE));
+    await expectBusyFor(2900);
+    expect([await isDone(), logs]).toEqual([true, []]);
+  });
+
+  it('completes the work with `once` of a locked Observable that it calls', async () => {
+    const source = () => locked(threeSteps, ONCE, 'inner');
+    await leaveAfter(100, locked(source));
+    await expectBusyFor(2900);
+    expect([await isDone('inner'), startedSteps, logs]).toEqual([true, 3, []]);
+  });
+
+  it.each<[string, Source, object]>([
+    ['work with `once`', () => rx.from(failingStep(1000)), ONCE],
+    ['a parallel promise', () => rx.merge(step(500), failingStep(1000)), {}],
+  ])('logs the error of %s', async (_, source, options) => {
+    await leaveAfter(100, locked(source, options));
+    await expectBusyFor(900);
+    expect([await isDone(), logs]).toEqual([false, [expect.stringMatching(/^Wallet\.pay has failed.*Declined/)]]);
+  });
+
+  it.each<[string, Source, object]>([
+    ['a source that never ends', () => rx.NEVER, {}],
+    ['endless work with `once`', () => rx.from(endlessSteps()), ONCE],
+    ['a parallel promise', () => rx.merge(step(), step(60_000)), {}],
+  ])('gives up on %s after 30 seconds, and warns', async (_, source, options) => {
+    await leaveAfter(100, locked(source, options));
+    await expectBusyFor(30_000);
+    expect([await isDone(), signal.aborted]).toEqual([false, true]);
+    expect(logs).toEqual([expect.stringMatching(/Wallet\.pay has not ended.*async.*`finalize`/)]);
+  });
+
+  it('starts no further step after it has lost its lock', async () => {
+    const source = () => rx.from(step(20_000)).pipe(rx.switchMap(() => step()));
+    await leaveAfter(100, locked(source, ONCE));
+    await steal(setup.memory, 'account');
+    await advance(60_000);
+    expect([startedSteps, await isDone(), logs]).toEqual([1, false, []]);
+  });
+
+  it('is completed during a shutdown', async () => {
+    await leaveAfter(100, locked(threeSteps, ONCE));
+    const closed = setup.locks.shutdown();
+    await expectBusyFor(2900);
+    await closed;
+    expect([startedSteps, signal.aborted, setup.warnings]).toEqual([3, false, []]);
+  });
+
+  it('keeps its key until its promise has ended, if a shutdown stops it', async () => {
+    const source = () => rx.from(step(9600)).pipe(rx.switchMap(() => step()));
+    await leaveAfter(100, locked(source, ONCE));
+    const closed = setup.locks.shutdown();
+    await expectBusyFor(9500);
+    await closed;
+    expect([startedSteps, signal.aborted, await setup.memory.isDone('account', 'pay')]).toEqual([1, true, false]);
+  });
+});
+
+describe('A locked Observable that is cancelled', () => {
+  describe.each([{}, ONCE])('before its first value, with the options %j', (options) => {
+    it.each<[string, Source]>([
+      ['a request', () => request(1000)],
+      ['a subject', () => new rx.Subject().pipe(rx.first())],
+      ['a request after a promise that has ended', () => rx.from(step(10)).pipe(rx.switchMap(() => request(1000)))],
+      ['an endless source with `finalize`', () => rx.NEVER.pipe(rx.finalize(() => undefined))],
+      ['a locked request', () => locked(() => request(1000), {}, 'inner')],
+    ])('frees the key of %s at once, and aborts the signal', async (_, source) => {
+      await leaveAfter(100, locked(source, options));
+      expect([await isBusy(), await isDone(), logs, setup.warnings]).toEqual([false, false, [], []]);
+      expect(signal.reason).toMatchObject({ reason: 'released', message: expect.stringContaining('unsubscribed') });
+    });
+  });
+
+  it('is done if its caller leaves while it receives a value', async () => {
+    const result = rx.firstValueFrom(locked(threeSteps, ONCE));
+    await expectBusyFor(1000);
+    await result;
+    expect([await isDone(), startedSteps, signal.aborted, logs]).toEqual([true, 1, false, []]);
+  });
+
+  it.each([
+    ['message handler', MessagePattern('pay')],
+    ['resolver', Mutation('pay')],
+  ])('leaves no marker after the first value of a %s', async (_, decorator) => {
+    await leaveAfter(1500, locked(threeSteps, ONCE, 'account', decorator));
+    expect([await isBusy(), await isDone(), signal.aborted, logs]).toEqual([false, false, true, []]);
+  });
+
+  it('leaves its marker after the first value of a service, and warns once', async () => {
+    const names = ['other', 'pay'];
+    const values = locked(threeSteps, { once: () => names.shift() });
+    await leaveAfter(1500, values);
+    await leaveAfter(1500, values);
+    expect([await isBusy(), await isDone(), signal.aborted]).toEqual([false, true, true]);
+    expect(logs).toEqual([expect.stringMatching(/Wallet\.pay has unsubscribed.*`take\(1\)`.*async/)]);
+  });
+
+  it.each<[string, Source, object]>([
+    ['without `once`', threeSteps, {}],
+    ['with `take(1)`', () => threeSteps().pipe(rx.take(1)), ONCE],
+  ])("doesn't warn of a service %s", async (_, source, options) => {
+    await leaveAfter(1500, locked(source, options));
+    expect([await isBusy(), logs]).toEqual([false, []]);
+  });
+
+  it('frees its key if a teardown throws', async () => {
+    const source = () =>
+      new Observable(() => () => {
+        throw new Error('Already closed.');
+      });
+    await leaveAfter(100, locked(source));
+    expect([await isBusy(), logs]).toEqual([false, [expect.stringContaining('Already closed.')]]);
+  });
+});
