@@ -25,6 +25,33 @@ describe('The page about messages', () => {
     log.mockRestore();
   });
 
+  it('copies a failed order to the retry queue, but leaves a refusal to the package', async () => {
+    const { billOrRetry } = await snippets.claim('function billOrRetry').load<any>();
+    const error = jest.spyOn(console, 'error').mockReturnValue();
+    onTestFinished(() => error.mockRestore());
+    const steps: string[] = [];
+    const channel = {
+      sendToQueue: () => steps.push('copied'),
+      waitForConfirms: async () => steps.push('confirmed'),
+      ack: () => steps.push('acknowledged'),
+    };
+    const context = { getChannelRef: () => channel, getMessage: () => ({}) };
+    const locks = new LockManager(new MemoryStore());
+    const deliver = (bill: () => unknown) =>
+      billOrRetry(context, () => locks.withLock('order:A', { once: 'bill' }, bill));
+    const bill = () => steps.push('billed');
+
+    const lock = await locks.acquire('order:A');
+    await expect(deliver(bill)).rejects.toMatchObject({ code: 'LOCK_BUSY' });
+    await lock.release();
+    await deliver(() => Promise.reject(new Error('The database restarts.')));
+    await deliver(bill);
+    await deliver(bill);
+    await locks.shutdown();
+    await expect(deliver(bill)).rejects.toMatchObject({ name: 'LockShutdownError' });
+    expect(steps).toEqual(['copied', 'confirmed', 'acknowledged', 'billed', 'acknowledged', 'acknowledged']);
+  });
+
   it('acknowledges a message of another transport, or returns it after a pause', async () => {
     type Handler = (message: object, call: () => Promise<void>) => Promise<void>;
     const { handleOrder } = await snippets.claim('function handleOrder').load<{ handleOrder: Handler }>();
