@@ -5,7 +5,7 @@ import { hasNextRun, type WatchedJob } from '../jobs/reporting/job-attention.js'
 import { describeKeyCondition } from '../jobs/reporting/job-messages.js';
 import { isUnattended } from '../jobs/reporting/job-status.js';
 import { describeRange } from '../jobs/reporting/not-done.js';
-import { describeOmissions } from '../jobs/reporting/series-messages.js';
+import { describeOmissions } from '../jobs/reporting/range-retry-messages.js';
 import { resolveCommand } from '../jobs/reporting/stop-messages.js';
 import type { LockManager } from '../manager/lock-manager.js';
 import { toDecision, type Outcome } from './job-action.js';
@@ -42,7 +42,7 @@ export async function retryRange(
   const omissions = describeOmissions(record, range);
   if (await locks.retryJob(name, { at, until, ifIncomplete: true })) {
     const order = 'They run one after the other, oldest first, until one fails. `jobs` lists the runs that are left.';
-    return { ok: true, message: `Requested. ${describeStartOfSeries(job)} ${order}${omissions}` };
+    return { ok: true, message: `Requested. ${describeStartOfRangeRetry(job)} ${order}${omissions}` };
   }
   const message = `Nothing was requested, because this range has no run that can be retried.${omissions}`;
   // A script that retries the last days of a healthy job has nothing to do, which is no error.
@@ -51,7 +51,7 @@ export async function retryRange(
   return { ok: false, message: `${message} ${advice}` };
 }
 
-function describeStartOfSeries(job: WatchedJob): string {
+function describeStartOfRangeRetry(job: WatchedJob): string {
   const subject = 'The runs of this range that are not done start';
   if (job.paused) return `${subject} after --resume.`;
   if (isUnattended(job) || !hasNextRun(job))

@@ -13,7 +13,7 @@ import { MAX_LOG_ENTRIES } from '../stores/support/shared-logs.js';
 import { summarizeProblem } from './problem-summary.js';
 import type { JobRow, NotDoneRow } from './protocol.js';
 import { findCurrentSchedule } from '../jobs/record/job-record.js';
-import { hasRetryableRuns } from '../jobs/record/retry-series.js';
+import { hasRetryableRuns } from '../jobs/record/range-retries.js';
 
 const PAUSE_ADVICE = 'If it still does, pause the job until you have fixed the cause.';
 
@@ -69,8 +69,8 @@ export function toJobRow(job: ReportedJob, commandFlags: string): JobRow {
 function toNotDoneRow(range: NotDoneRange, job: ReportedJob): NotDoneRow {
   const { canRetry, record, retrying = [] } = job;
   const { first, last, count, result } = range;
-  const fitsSeries = canRetry && record && hasRetryableRuns(record, { first: Number(first), last: Number(last) });
-  const isRetrying = fitsSeries && retrying.some((series) => series.first <= first && last <= series.last);
+  const fitsRangeRetry = canRetry && record && hasRetryableRuns(record, { first: Number(first), last: Number(last) });
+  const isRetrying = fitsRangeRetry && retrying.some((retry) => retry.first <= first && last <= retry.last);
   return {
     ...range,
     first: first.getTime(),
@@ -78,7 +78,7 @@ function toNotDoneRow(range: NotDoneRange, job: ReportedJob): NotDoneRow {
     description: describeRange(range),
     // Until a range is counted, its first time need not be a scheduled one.
     ...(canRetry && count !== undefined && result !== 'unknown' && { canRetry }),
-    ...(fitsSeries && first < last && { canRetryAll: true }),
+    ...(fitsRangeRetry && first < last && { canRetryAll: true }),
     ...(isRetrying && { isRetrying }),
   };
 }

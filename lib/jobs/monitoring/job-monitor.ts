@@ -9,16 +9,16 @@ import type { JobContext } from '../job.js';
 import type { OwnJob, OwnJobs } from '../own-jobs.js';
 import { CHECK_ROUND_MS, IDLE_CHECK_MS, URGENT_CHECK_MS } from '../schedule/job-periods.js';
 import { planJob, WATCH_MS, type Holding, type Plan } from '../planning/job-planner.js';
-import { findSeriesEnd } from '../planning/series-progress.js';
+import { findRangeRetryEnd } from '../planning/range-retry-progress.js';
 import { withAbandonedRun } from '../record/abandoned-run.js';
 import { findCurrentSchedule, recordIdOf, type JobRecord } from '../record/job-record.js';
 import { settled } from '../record/job-transitions.js';
 import { withNamedTimes, withTidyOutcomes } from '../record/outcome-transitions.js';
-import { findOpenSeries, findSeriesUnderWay, withSeries } from '../record/retry-series.js';
+import { findOpenRangeRetries, findRangeRetriesUnderWay, withRangeRetry } from '../record/range-retries.js';
 import { isLostExecution, type TimeEntry } from '../record/time-entry.js';
 import { findRecentProblem } from '../reporting/job-status.js';
 import { JobWarnings } from '../reporting/job-warnings.js';
-import { describeSeriesEnd, describeSeriesHandover } from '../reporting/series-messages.js';
+import { describeRangeRetryEnd, describeRangeRetryHandover } from '../reporting/range-retry-messages.js';
 import type { CheckedJob } from '../reporting/unnamed-times.js';
 import type { RunObserver } from '../running/run-observer.js';
 import { toAnnouncement } from '../storage/compatibility.js';
@@ -107,7 +107,7 @@ export class JobMonitor implements RunObserver {
     if (JOB_KINDS[label.kind].isLoop && !this.jobs.ownJobs.find(job.id)) this.jobs.ownJobs.refresh();
     const plan = this.#plan(job, job.record);
     if (plan.incomplete || plan.earlier.length > 0 || this.#agendaOf(job.id).incomplete) this.check(label);
-    if (plan.start || this.#canEndSeries(job)) this.check(label, RELEASE_MS);
+    if (plan.start || this.#canEndRangeRetry(job)) this.check(label, RELEASE_MS);
     // A tick has noticed the end of a pause. Write that to the history before a new pause replaces it in the record.
     if (job.record.pause && findCurrentSchedule(job.record)?.since !== this.#agendaOf(job.id).registeredAt)
       this.check(label);
@@ -127,11 +127,11 @@ export class JobMonitor implements RunObserver {
     const { context, records, ownJobs, overview } = this.jobs;
     this.#timer.cancel();
     this.#saveAfterPause();
-    // After a rollback, no instance knows of a series, so this is its last report.
+    // After a rollback, no instance knows of a range retry, so this is its last report.
     for (const { id, record } of records.all) {
       if (!ownJobs.find(id)?.switch?.isOn) continue;
-      for (const series of findSeriesUnderWay(record))
-        context.log.warn(describeSeriesHandover(overview.nameOf(record), series, context.warnings.commandFlags));
+      for (const retry of findRangeRetriesUnderWay(record))
+        context.log.warn(describeRangeRetryHandover(overview.nameOf(record), retry, context.warnings.commandFlags));
     }
   }
 
@@ -293,7 +293,7 @@ export class JobMonitor implements RunObserver {
       records.change(own.job, (current, now) =>
         withTidyOutcomes(withNamedTimes(current, this.#warnings.findNamedTimes(id), now), own.schedule, now),
       );
-    if (own.switch?.isOn && ownJobs.host!.isReady()) this.#endSeries(own, listed.status.name);
+    if (own.switch?.isOn && ownJobs.host!.isReady()) this.#endRangeRetries(own, listed.status.name);
     if (own.switch?.isOn && !own.hasOwnZone) this.#warnings.aboutSchedulesOf(id).compareZones(record, own.schedule);
     if (own.switch?.isOn) this.#warnings.aboutSchedulesOf(id).compareRuns(record, own.schedule);
     await Promise.all([
@@ -303,21 +303,23 @@ export class JobMonitor implements RunObserver {
     if (records.isUnsaved(own.job)) this.check(own.job, URGENT_CHECK_MS);
   }
 
-  /** A series can end only between two runs, and the periodic check may always come during one. */
-  #canEndSeries({ id, record }: KnownJob): boolean {
+  /** A range retry can end only between two runs, and the periodic check may always come during one. */
+  #canEndRangeRetry({ id, record }: KnownJob): boolean {
     const own = this.jobs.ownJobs.find(id);
-    return own !== undefined && findOpenSeries(record).some((series) => findSeriesEnd(record, series, own.schedule));
+    return (
+      own !== undefined && findOpenRangeRetries(record).some((retry) => findRangeRetryEnd(record, retry, own.schedule))
+    );
   }
 
-  /** The log comes before the record, so that no series ends in silence. */
-  #endSeries({ job, schedule }: OwnJob, name: string): void {
+  /** The log comes before the record, so that no range retry ends in silence. */
+  #endRangeRetries({ job, schedule }: OwnJob, name: string): void {
     const { context, records } = this.jobs;
     const { record } = records.of(job);
-    for (const series of findOpenSeries(record)) {
-      const end = findSeriesEnd(record, series, schedule);
+    for (const retry of findOpenRangeRetries(record)) {
+      const end = findRangeRetryEnd(record, retry, schedule);
       if (!end) continue;
-      context.log.warn(describeSeriesEnd({ name, record }, series, end, context.warnings.commandFlags));
-      records.change(job, (current, now) => withSeries(current, { ...series, endedAt: now }, now));
+      context.log.warn(describeRangeRetryEnd({ name, record }, retry, end, context.warnings.commandFlags));
+      records.change(job, (current, now) => withRangeRetry(current, { ...retry, endedAt: now }, now));
     }
   }
 

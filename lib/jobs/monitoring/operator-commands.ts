@@ -17,12 +17,12 @@ import { liesBetweenRuns, outcomeOf } from '../record/outcome-facts.js';
 import { withOutcomes } from '../record/outcome-transitions.js';
 import { findDisplacedRequest, findRequest, isOpenRequest, requested, requestEnded } from '../record/requested-runs.js';
 import {
-  findDisplacedSeries,
-  findSeriesUnderWay,
+  findDisplacedRangeRetry,
+  findRangeRetriesUnderWay,
   hasRetryableRuns,
-  newSeries,
-  withSeries,
-} from '../record/retry-series.js';
+  newRangeRetry,
+  withRangeRetry,
+} from '../record/range-retries.js';
 import { contains, spanAt, within, type Span } from '../record/span.js';
 import {
   describeFullRequests,
@@ -32,7 +32,7 @@ import {
   UNCOUNTED_RETRY,
   UNKNOWN_RETRY,
 } from '../reporting/command-messages.js';
-import { describeFullSeries } from '../reporting/series-messages.js';
+import { describeFullRangeRetries } from '../reporting/range-retry-messages.js';
 import { isPauseIgnored, toNoteEvent } from '../storage/compatibility.js';
 import type { JobHistory } from '../storage/job-history.js';
 import type { JobRecords } from '../storage/job-records.js';
@@ -112,23 +112,23 @@ export class OperatorCommands {
     const { record, now } = job;
     if (!canRetry(record)) throw toRefusedRetry(job);
     // The operator can't have checked a run that fails after the request.
-    let series = newSeries(record, { first: Number(at), last: Math.min(Number(until), now - START_GRACE_MS) }, now);
-    if (series.first > series.last)
+    let retry = newRangeRetry(record, { first: Number(at), last: Math.min(Number(until), now - START_GRACE_MS) }, now);
+    if (retry.first > retry.last)
       throw new LockOptionsError('range of the retry', at, 'let it begin at a time that has passed.');
-    const running = record.times.find(({ time, state }) => state === 'running' && contains(series, spanAt(time)));
+    const running = record.times.find(({ time, state }) => state === 'running' && contains(retry, spanAt(time)));
     // A backlog of `catchUp` can lie anywhere in the range, and such a job may repeat its runs anyway.
-    if (running && running.catchUpUntil === undefined) series = { ...series, last: running.time - 1 };
-    if (series.first > series.last) return undefined;
+    if (running && running.catchUpUntil === undefined) retry = { ...retry, last: running.time - 1 };
+    if (retry.first > retry.last) return undefined;
     // The times of a downtime are recorded only after its end.
-    const hasUnrecordedTimes = (currentScheduleOf(record).nextAt ?? Infinity) <= series.last;
-    if (!hasUnrecordedTimes && !hasRetryableRuns(record, series)) return undefined;
-    const isRepeated = findSeriesUnderWay(record).some(
-      ({ first, last, schedule }) => first === series.first && last === series.last && schedule === series.schedule,
+    const hasUnrecordedTimes = (currentScheduleOf(record).nextAt ?? Infinity) <= retry.last;
+    if (!hasUnrecordedTimes && !hasRetryableRuns(record, retry)) return undefined;
+    const isRepeated = findRangeRetriesUnderWay(record).some(
+      ({ first, last, schedule }) => first === retry.first && last === retry.last && schedule === retry.schedule,
     );
     if (isRepeated) return record;
-    const displaced = findDisplacedSeries(record);
-    if (displaced) throw new LockOptionsError('retry of job', name, describeFullSeries(displaced));
-    return this.#change(job, (current, changedAt) => withSeries(current, series, changedAt));
+    const displaced = findDisplacedRangeRetry(record);
+    if (displaced) throw new LockOptionsError('retry of job', name, describeFullRangeRetries(displaced));
+    return this.#change(job, (current, changedAt) => withRangeRetry(current, retry, changedAt));
   }
 
   /** Resolves the open runs in this span, and no others. Returns undefined if it has none. */

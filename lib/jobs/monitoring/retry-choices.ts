@@ -51,7 +51,7 @@ export function findGivenUpRun({ status }: ListedJob, time: number): IncompleteR
   return status.givenUp?.find(({ scheduledAt }) => Number(scheduledAt) === time);
 }
 
-/** Only another request replaces the request of a series. */
+/** Only another request replaces the request of a range retry. */
 function isOpenLatestRun({ record, now }: ListedJob, time: number): boolean {
   if (time !== latestUndecidedTime(record, now) || findRequest(record, time)) return false;
   return findUndecidedRun(record, time, now) !== undefined;

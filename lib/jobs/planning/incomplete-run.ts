@@ -18,7 +18,7 @@ import {
 import type { Span } from '../record/span.js';
 import { describeDifference, findOtherInCharge, findSchedule, standingOf } from '../record/schedule-states.js';
 import { isOpenRequest } from '../record/requested-runs.js';
-import { findObstacleOfSeries, isMissedDuringSeries } from '../record/retry-series.js';
+import { findObstacleOfRangeRetry, isMissedDuringRangeRetry } from '../record/range-retries.js';
 import {
   handoversOf,
   hasFailure,
@@ -189,7 +189,7 @@ export function findRetry(record: JobRecord, entry: TimeEntry, now: number): Inc
   if (isCatchingUp && entry.backlog !== undefined && now >= (retryTimeOf(entry) ?? 0)) return 'catchUp';
   if (isRequested(record, entry) && (canRetry(record) || canRetryLoop(record, entry.time, now))) return 'requested';
   if (isCatchingUp) return 'catchUp';
-  if (isMissedDuringSeries(record, entry)) return 'requested';
+  if (isMissedDuringRangeRetry(record, entry)) return 'requested';
   return now < (entry.aliveUntil ?? 0) ? 'delayed' : undefined;
 }
 
@@ -225,7 +225,7 @@ export function findObstacle(
 export function findRequestedRun(record: JobRecord): IncompleteRun | undefined {
   const open = record.requests?.filter((each) => isOpenRequest(each) && each.state !== 'running') ?? [];
   const request = open.find(({ state }) => state !== 'waiting') ?? open[0];
-  if (!request) return findBlockedSeriesRun(record);
+  if (!request) return findBlockedRangeRetryRun(record);
   const { time, state } = request;
   const run = { scheduledAt: new Date(time), requested: true } as const;
   if (state === 'failed' || state === 'lost') return { ...run, result: state, attempts: 1 };
@@ -233,8 +233,8 @@ export function findRequestedRun(record: JobRecord): IncompleteRun | undefined {
   return { ...run, result: 'missed', attempts: 0, ...outlook };
 }
 
-function findBlockedSeriesRun(record: JobRecord): IncompleteRun | undefined {
-  const obstacle = findObstacleOfSeries(record);
+function findBlockedRangeRetryRun(record: JobRecord): IncompleteRun | undefined {
+  const obstacle = findObstacleOfRangeRetry(record);
   if (!obstacle) return undefined;
   return {
     scheduledAt: new Date(obstacle.time),

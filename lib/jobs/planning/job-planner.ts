@@ -16,7 +16,7 @@ import {
 } from '../record/job-record.js';
 import { findOtherInCharge, findPredecessor } from '../record/schedule-states.js';
 import { findRequests } from '../record/requested-runs.js';
-import { findFailedRun, findOpenSeries } from '../record/retry-series.js';
+import { findFailedRun, findOpenRangeRetries } from '../record/range-retries.js';
 import {
   asLost,
   handoversOf,
@@ -37,7 +37,7 @@ import {
   toIncompleteRun,
   type IncompleteRun,
 } from './incomplete-run.js';
-import { findSeriesRun } from './series-progress.js';
+import { findRangeRetryRun } from './range-retry-progress.js';
 
 /** How often an instance asks for a key that another instance holds for a job. */
 export const WATCH_MS = 2000;
@@ -97,10 +97,10 @@ export function planJob(record: JobRecord, active: ActiveJob | undefined, now: n
     (next && retryTimeOf(next)) ?? Infinity,
   ];
   const start = active && !isPaused(record) ? findStart(record, active, now) : undefined;
-  const dueInSeries = start?.repeat?.isInSeries && { time: start.time, at: start.repeat.requestedAt! };
+  const dueInRangeRetry = start?.repeat?.isInRangeRetry && { time: start.time, at: start.repeat.requestedAt! };
   return {
     start,
-    due: isPaused(record) ? undefined : (findDue(record, now) ?? dueInSeries),
+    due: isPaused(record) ? undefined : (findDue(record, now) ?? dueInRangeRetry),
     incomplete,
     earlier: earlierEntries.map((entry) => toIncompleteRun(record, entry, now)!),
     earlierEntries,
@@ -176,14 +176,14 @@ export function findStart(
   const repeat = entry && toRepeat(record, entry, schedule, now);
   if (repeat || !schedule.timeAfter) return repeat;
   const [request] = findRequests(record, 'waiting');
-  const run = request ?? findSeriesRun(record, schedule, now);
+  const run = request ?? findRangeRetryRun(record, schedule, now);
   if (!run) return undefined;
   const { time, requestedAt } = run;
   return {
     time,
     nextTime: schedule.timeAfter(time),
     schedule,
-    repeat: { reason: 'requested', afterToken: 0, requestedAt, ...(!request && { isInSeries: true }) },
+    repeat: { reason: 'requested', afterToken: 0, requestedAt, ...(!request && { isInRangeRetry: true }) },
   };
 }
 
@@ -262,9 +262,9 @@ function nextDueCheck(record: JobRecord, active: ActiveJob | undefined): number 
 
 /** An operator who has retried a range, or one of several runs that were given up, is likely to act on the rest. */
 function isBeingRepaired(record: JobRecord, now: number): boolean {
-  const { ledger, series = [], requests = [] } = record;
-  if (findOpenSeries(record).length > 0) return true;
-  const hasRest = (ledger?.open.length ?? 0) > 0 || series.some((each) => findFailedRun(record, each));
+  const { ledger, rangeRetries = [], requests = [] } = record;
+  if (findOpenRangeRetries(record).length > 0) return true;
+  const hasRest = (ledger?.open.length ?? 0) > 0 || rangeRetries.some((each) => findFailedRun(record, each));
   return hasRest && requests.some(({ at }) => now - at < RECONSIDER_MS);
 }
 

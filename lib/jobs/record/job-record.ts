@@ -98,10 +98,10 @@ export interface RequestedRun {
   readonly ifIncomplete?: boolean | undefined;
 }
 
-export const MOST_SERIES = 10;
+export const MOST_RANGE_RETRIES = 10;
 
 /** The retry of a range: an operator has asked for each run in this span that is not done. */
-export interface RetrySeries extends Span {
+export interface RangeRetry extends Span {
   /** The id of the schedule that was current at the request. The times of other schedules are left out. */
   readonly schedule: string;
   readonly requestedAt: number;
@@ -121,13 +121,13 @@ export interface Obstacle {
   readonly reason: (typeof OBSTACLE_REASONS)[number];
 }
 
-/** How long successful runs take. They are counted in series, so that the record stays small and still forgets old runs. */
+/** How long successful runs take. They are counted in batches, so that the record stays small and still forgets old runs. */
 export interface RunDurations {
   readonly at: number;
-  /** The number of runs in the current series. */
+  /** The number of runs in the current batch. */
   readonly runs: number;
   readonly longestMs: number;
-  /** The longest run of the previous series, or 0. */
+  /** The longest run of the previous batch, or 0. */
   readonly earlierLongestMs: number;
 }
 
@@ -155,7 +155,7 @@ export interface JobRecord {
   /** The last requests for earlier times, oldest first. Those that have ended stay, so that no old copy repeats them. */
   readonly requests?: readonly RequestedRun[] | undefined;
   /** The last retries of ranges, oldest first. Those that have ended stay, so that no old copy opens them again. */
-  readonly series?: readonly RetrySeries[] | undefined;
+  readonly rangeRetries?: readonly RangeRetry[] | undefined;
   readonly obstacle?: Obstacle | undefined;
   /** Which scheduled times are done, and which are not. */
   readonly outcomes?: Outcomes | undefined;

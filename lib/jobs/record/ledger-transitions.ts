@@ -9,7 +9,7 @@ import { findTimeAfter } from './schedule-states.js';
 
 /** With so many spans, and a closed one after each, the ledger still fits into one log. */
 export const MOST_OPEN_SPANS = 50;
-/** Runs that have started may each have done a part of their work, so a short series of them is not joined. */
+/** Runs that have started may each have done a part of their work, so a short streak of them is not joined. */
 const MOST_SEPARATE_RUNS = 5;
 
 /**
@@ -43,7 +43,7 @@ export function spanResolved(record: JobRecord, span: Span, now: number): JobRec
 export function withTidyLedger(record: JobRecord, own: JobSchedule, now: number): JobRecord {
   const due = withSpans(record, { closed: findPausedTimes(record, own) }, now);
   const counted = openSpansOf(due).reduce((each, span) => withCount(each, span, own, now), due);
-  const joined = withSpans(counted, { open: findSeries(counted, own).filter(isWorthJoining).map(join) }, now);
+  const joined = withSpans(counted, { open: findStreaks(counted, own).filter(isWorthJoining).map(join) }, now);
   const oldest = openSpansOf(joined).slice(0, 1 - MOST_OPEN_SPANS);
   return oldest.length > 1 ? withSpans(joined, { open: [{ ...join(oldest), isSummary: true }] }, now) : joined;
 }
@@ -83,18 +83,18 @@ function toCounted(span: OpenSpan, timeAfter: TimeAfter): OpenSpan[] {
 }
 
 /** Groups the spans that follow each other. The latest time stays alone, because its entry can still be retried. */
-function findSeries(record: JobRecord, own: JobSchedule): OpenSpan[][] {
+function findStreaks(record: JobRecord, own: JobSchedule): OpenSpan[][] {
   const latest = record.times.findLast(
     ({ executions, schedule }) => executions > 0 || schedule === scheduleIdOf(own),
   )?.time;
   const spans = openSpansOf(record).filter(({ last, count, isSummary }) => last !== latest && count && !isSummary);
-  const series: OpenSpan[][] = [];
+  const streaks: OpenSpan[][] = [];
   for (const [index, span] of spans.entries()) {
     const previous = spans[index - 1];
-    if (previous && isContinued(record, previous, span, own)) series.at(-1)!.push(span);
-    else series.push([span]);
+    if (previous && isContinued(record, previous, span, own)) streaks.at(-1)!.push(span);
+    else streaks.push([span]);
   }
-  return series;
+  return streaks;
 }
 
 function isContinued(record: JobRecord, span: OpenSpan, next: OpenSpan, own: JobSchedule): boolean {
@@ -104,8 +104,8 @@ function isContinued(record: JobRecord, span: OpenSpan, next: OpenSpan, own: Job
   return findTimeAfter(record, own, span.schedule)?.(span.last) === next.first;
 }
 
-function isWorthJoining(series: readonly OpenSpan[]): boolean {
-  return series.length > 1 && (series[0]!.result === 'missed' || join(series).count! > MOST_SEPARATE_RUNS);
+function isWorthJoining(streak: readonly OpenSpan[]): boolean {
+  return streak.length > 1 && (streak[0]!.result === 'missed' || join(streak).count! > MOST_SEPARATE_RUNS);
 }
 
 function join(spans: readonly OpenSpan[]): OpenSpan {

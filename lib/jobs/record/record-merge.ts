@@ -15,13 +15,13 @@ import {
   isHandled,
   MOST_REQUESTS,
   MOST_SCHEDULES,
-  MOST_SERIES,
+  MOST_RANGE_RETRIES,
   REQUEST_STATES,
   type JobRecord,
   type RecordedSchedule,
   type RecordPart,
   type RequestedRun,
-  type RetrySeries,
+  type RangeRetry,
 } from './job-record.js';
 import { toLedger } from './ledger-facts.js';
 import type { Ledger } from './ledger.js';
@@ -106,8 +106,8 @@ export function merge(record: JobRecord, parts: readonly RecordPart[], now: numb
       outcomes,
       new Scopes(current),
     ),
-    series: mergeSeries(
-      all.flatMap((part) => part.series ?? []).filter(({ requestedAt }) => requestedAt >= forgottenAt),
+    rangeRetries: mergeRangeRetries(
+      all.flatMap((part) => part.rangeRetries ?? []).filter(({ requestedAt }) => requestedAt >= forgottenAt),
     ),
     obstacle: latestFact('obstacle'),
     outcomes: record.outcomes,
@@ -194,12 +194,12 @@ function isAnswered(
   );
 }
 
-function mergeSeries(copies: readonly RetrySeries[]): RetrySeries[] | undefined {
+function mergeRangeRetries(copies: readonly RangeRetry[]): RangeRetry[] | undefined {
   if (copies.length === 0) return undefined;
   return groupBy(copies, ({ requestedAt, first, last }) => `${requestedAt} ${first} ${last}`)
     .map((same) => highest(same, ({ endedAt = 0, delayedUntil = 0 }) => [endedAt, delayedUntil])!)
     .sort((one, other) => one.requestedAt - other.requestedAt || one.first - other.first || one.last - other.last)
-    .slice(-MOST_SERIES);
+    .slice(-MOST_RANGE_RETRIES);
 }
 
 function mergeTimes(copies: readonly TimeEntry[], hasChangingKey: boolean | undefined): TimeEntry[] {

@@ -31,7 +31,7 @@ export function requestEnded(
   state: Exclude<RequestedRun['state'], 'waiting' | 'running'>,
   now: number,
 ): JobRecord {
-  // A series that was requested during this run must see its failure as new.
+  // A range retry that was requested during this run must see its failure as new.
   const at = state === 'failed' || state === 'lost' ? Math.max(request.at, now) : request.at;
   const next = withRequest(record, { ...request, state, at, key: undefined, holder: undefined }, now);
   const isDoneOrResolved = state === 'done' || state === 'resolved';

@@ -4,7 +4,7 @@ import { contains, overlaps, subtract, type Span } from '../record/span.js';
 import { outcomeOf } from '../record/outcome-facts.js';
 import type { NotDoneSpan } from '../record/outcomes.js';
 import { findRequest } from '../record/requested-runs.js';
-import { findDelayedSpans, findSeriesUnderWay, hasRetryableRuns } from '../record/retry-series.js';
+import { findDelayedSpans, findRangeRetriesUnderWay, hasRetryableRuns } from '../record/range-retries.js';
 import type { WatchedJob } from './job-attention.js';
 import { isUnattended } from './job-status.js';
 import { findUnnamedSpans, type CheckedJob } from './unnamed-times.js';
@@ -81,7 +81,7 @@ export function findProblems(finding: Finding): Problem[] {
 
 function findEarlierRuns({ earlier, record }: Finding): EarlierRun[] {
   return earlier
-    .filter((run) => !startsOnRequest(record, run) && !isDelayedBySeries(record, run))
+    .filter((run) => !startsOnRequest(record, run) && !isDelayedByRangeRetry(record, run))
     .filter((run) => run.retry === 'requested' || !(isInGivenUpRange(record, run) || isResolved(record, run)))
     .map((run) => ({ kind: 'earlier run', identity: Number(run.scheduledAt), run }));
 }
@@ -104,7 +104,7 @@ function findGivenUpRanges(finding: Finding): GivenUpRange[] {
  * the job returns no parts for a span that overlaps such a retry.
  */
 function withoutRetriedTimes({ record, checked }: Finding, span: Span): Span[] {
-  const retried = findSeriesUnderWay(record).filter((series) => overlaps(series, span));
+  const retried = findRangeRetriesUnderWay(record).filter((retry) => overlaps(retry, span));
   if (retried.length === 0 || !hasRetryableRuns(record, span)) return [span];
   const timeAfter = checked?.own.timeAfter;
   return timeAfter ? subtract(span, retried).flatMap((part) => countTimes(timeAfter, part) ?? []) : [];
@@ -178,6 +178,6 @@ function startsOnRequest(record: JobRecord, { scheduledAt, attempts }: Incomplet
   return attempts > 0 && (state === 'waiting' || state === 'running');
 }
 
-function isDelayedBySeries(record: JobRecord, run: IncompleteRun): boolean {
+function isDelayedByRangeRetry(record: JobRecord, run: IncompleteRun): boolean {
   return isMissed(run) && findDelayedSpans(record).some((span) => contains(span, spanOf(run)));
 }

@@ -18,7 +18,7 @@ import {
 import { overlaps, subtract } from '../record/span.js';
 import { findOutcomes } from '../record/outcome-facts.js';
 import { findRequest } from '../record/requested-runs.js';
-import { findObstacleOfSeries, findSeriesUnderWay } from '../record/retry-series.js';
+import { findObstacleOfRangeRetry, findRangeRetriesUnderWay } from '../record/range-retries.js';
 import { findRunningSince, longestDurationOf } from '../record/run-durations.js';
 import { runsOf, type JobEvents, type RunEvent, type StoredEvent } from '../storage/job-events.js';
 import { findNotDoneRanges, type NotDoneRange } from './not-done.js';
@@ -150,7 +150,7 @@ export function toStatus(name: string, { record, events, now }: JobState): JobSt
   const notDone = findNotDoneRanges(record);
   const hanging = findHangingRun(record, now);
   const latest = latestEntry(record, now);
-  const retrying = findSeriesUnderWay(record).map(({ first, last }) => ({
+  const retrying = findRangeRetriesUnderWay(record).map(({ first, last }) => ({
     first: new Date(first),
     last: new Date(last),
   }));
@@ -189,9 +189,9 @@ export function toStatus(name: string, { record, events, now }: JobState): JobSt
 export function findRecentProblem({ record, events, now }: JobState, runs = runsOf(events)): IncompleteRun | undefined {
   const latest = withLostCall(findIncompleteRun(record, now), runs);
   const requested = findRequestedRun(record);
-  // The entry of the latest time does not show the run that a series has made for it.
+  // The entry of the latest time does not show the run that a range retry has made for it.
   const isSameTime = !latest?.retry && Number(latest?.scheduledAt) === Number(requested?.scheduledAt);
-  const isBehindBlockedRun = requested?.blockedBy !== undefined && findObstacleOfSeries(record) !== undefined;
+  const isBehindBlockedRun = requested?.blockedBy !== undefined && findObstacleOfRangeRetry(record) !== undefined;
   return latest && !isSameTime && !isBehindBlockedRun ? latest : requested;
 }
 

@@ -5,7 +5,7 @@ import { hasUnknownTimes } from '../record/outcome-facts.js';
 import { contains, spanAt, type Span } from '../record/span.js';
 import type { NotDoneSpan } from '../record/outcomes.js';
 import { findRequests } from '../record/requested-runs.js';
-import { findSeriesUnderWay, hasRetryableRuns } from '../record/retry-series.js';
+import { findRangeRetriesUnderWay, hasRetryableRuns } from '../record/range-retries.js';
 import { isWaiting } from '../record/time-entry.js';
 import type { WatchedJob } from './job-attention.js';
 import { describeEarlierRun, explainEarlierRun, UNKNOWN_RESULTS } from './job-messages.js';
@@ -116,7 +116,7 @@ export function adviseOnList(job: WatchedJob, now: number, flags: string): strin
   const { name, nextAt, incomplete, record } = job;
   // The retry of a range has its own report.
   const isRetried = (span: Span): boolean =>
-    findSeriesUnderWay(record).some((series) => contains(series, span)) && hasRetryableRuns(record, span);
+    findRangeRetriesUnderWay(record).some((retry) => contains(retry, span)) && hasRetryableRuns(record, span);
   const notDone = (job.notDone ?? []).filter((range) => !isRetried(toSpan(range)));
   const underWay = findTimesUnderWay(record, now);
   const waiting = notDone.filter(({ first }) => underWay.some((span) => contains(span, spanAt(Number(first)))));

@@ -1,6 +1,6 @@
 import { spanOf } from '../planning/incomplete-run.js';
 import { hasUnknownTimes, outcomeOf } from '../record/outcome-facts.js';
-import { findRemainingSpans, findSeriesUnderWay, hasRetryableRuns } from '../record/retry-series.js';
+import { findRemainingSpans, findRangeRetriesUnderWay, hasRetryableRuns } from '../record/range-retries.js';
 import { contains, within } from '../record/span.js';
 import { hasNextRun, type ReportedJob } from './job-attention.js';
 import { isUnattended } from './job-status.js';
@@ -66,7 +66,7 @@ function findCircumstance(job: ReportedJob): Circumstance | undefined {
 function findOutlook(job: ReportedJob): Outlook | undefined {
   const { hasJob, overdue, isFrequent, givenUp } = job;
   const { retry, requested } = job.incomplete!;
-  if (isRetriedInSeries(job)) return 'in a retried range';
+  if (isInRetriedRange(job)) return 'in a retried range';
   if (!retry) return isFrequent && !overdue && !requested && !givenUp ? 'replaced soon' : undefined;
   if (hasJob) return 'starts again';
   return overdue || hasJob === false ? 'starts unless removed' : 'starts if an instance runs';
@@ -84,11 +84,11 @@ function choiceOf(job: ReportedJob): Choice {
 }
 
 /** Whether the retry of a range is going to start the incomplete run. */
-export function isRetriedInSeries({ record, incomplete }: ReportedJob): boolean {
+export function isInRetriedRange({ record, incomplete }: ReportedJob): boolean {
   if (!record || !incomplete) return false;
-  return findSeriesUnderWay(record).some(
-    (series) =>
-      contains(series, spanOf(incomplete)) && within(findRemainingSpans(record, series), spanOf(incomplete)).length > 0,
+  return findRangeRetriesUnderWay(record).some(
+    (retry) =>
+      contains(retry, spanOf(incomplete)) && within(findRemainingSpans(record, retry), spanOf(incomplete)).length > 0,
   );
 }
 

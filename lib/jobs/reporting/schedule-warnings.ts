@@ -47,9 +47,9 @@ export class ScheduleWarnings {
     const { name } = record.label;
     const run = { time: otherTime, schedule: describeDifference(other, own)!, ownSchedule: own.text };
     if (isFrequent(ownTime, followingTime)) {
-      // Each deployment that changes the schedule causes a few such runs, so only a longer series of them is reported.
-      const isNewSeries = otherTime - previousTime > followingTime - ownTime + 2 * CHECK_ROUND_MS;
-      if (isNewSeries) this.#otherRunsReportedFrom = ownTime + LONGEST_DEPLOYMENT_MS;
+      // Each deployment that changes the schedule causes a few such runs, so only a longer streak of them is reported.
+      const isNewStreak = otherTime - previousTime > followingTime - ownTime + 2 * CHECK_ROUND_MS;
+      if (isNewStreak) this.#otherRunsReportedFrom = ownTime + LONGEST_DEPLOYMENT_MS;
       if (otherTime <= this.#otherRunsReportedFrom || !hasCommonTimes(record, other) || other.text === own.text) return;
       this.#otherRunsReportedFrom = otherTime + QUIET_MS;
       return log.warn(describeTwoSchedules(name, run));

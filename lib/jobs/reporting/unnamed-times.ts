@@ -6,7 +6,7 @@ import { spanAt, subtract, type Span } from '../record/span.js';
 import { findOutcomes } from '../record/outcome-facts.js';
 import { toCountedSpan } from '../record/outcome-transitions.js';
 import { isNotDone, type NotDoneSpan, type OutcomeSpan } from '../record/outcomes.js';
-import { findDelayedSpans, findSeriesUnderWay } from '../record/retry-series.js';
+import { findDelayedSpans, findRangeRetriesUnderWay } from '../record/range-retries.js';
 
 /* Which of the times that are not done still need a warning. */
 
@@ -94,7 +94,7 @@ function findTimesWithOwnReport({ record, own, settledBefore, now }: CheckedJob,
   // Only the warning about a range says that the schedule has changed.
   const givenUp = span.schedule === scheduleIdOf(own) ? (record.ledger?.open ?? []) : [];
   const delayed = span.outcome === 'missed' ? findDelayedSpans(record) : [];
-  const retried = findSeriesUnderWay(record).filter(
+  const retried = findRangeRetriesUnderWay(record).filter(
     ({ schedule }) => schedule === span.schedule && span.outcome !== 'unknown',
   );
   return [...[...underWay, ...requested].map(({ time }) => spanAt(time)), ...givenUp, ...delayed, ...retried];

@@ -7,12 +7,19 @@ import { withUnknownGap, withUnknownTimes, withUnseenRuns } from '../record/outc
 import { isNotDone } from '../record/outcomes.js';
 import { merge } from '../record/record-merge.js';
 import { isOpenRequest } from '../record/requested-runs.js';
-import { findOpenSeries } from '../record/retry-series.js';
+import { findOpenRangeRetries } from '../record/range-retries.js';
 import { isDeploymentOver, planMoves, withoutPastEvents } from './history-migration.js';
 import { findNeededScope } from './job-archive.js';
 import { compareEvents, type JobEvents, type StoredEvent } from './job-events.js';
 import { KEEP_OVERDUE_MS, type JobHistory } from './job-history.js';
-import { encodeLedger, encodeRecord, encodeSeries, ledgerLogOf, recordLogOf, seriesLogOf } from './record-format.js';
+import {
+  encodeLedger,
+  encodeRecord,
+  encodeRangeRetries,
+  ledgerLogOf,
+  recordLogOf,
+  rangeRetryLogOf,
+} from './record-format.js';
 import { inSlices, mapInSlices } from './slices.js';
 import {
   entriesOfRecord,
@@ -54,8 +61,8 @@ interface CachedJob {
   merged: readonly string[];
   /** The same for the log of its ledger. */
   ledgerEntries: readonly string[];
-  /** The same for the log of its series. */
-  seriesEntries: readonly string[];
+  /** The same for the log of its range retries. */
+  rangeRetryEntries: readonly string[];
   /** Counts the writes that have ended. A read can miss a write that ends after the read was sent. */
   writes: number;
   saving: Promise<void>;
@@ -139,7 +146,9 @@ export class JobRecords {
     const cached = this.#cachedOf(label);
     return (
       !isEmpty(cached.record) &&
-      (encodeRecord(cached.record).join('\n') !== cached.stored || hasUnsavedLedger(cached) || hasUnsavedSeries(cached))
+      (encodeRecord(cached.record).join('\n') !== cached.stored ||
+        hasUnsavedLedger(cached) ||
+        hasUnsavedRangeRetries(cached))
     );
   }
 
@@ -209,7 +218,7 @@ export class JobRecords {
       const { at } = cached.record.label;
       // The ledger comes first, because the record may have dropped the entries of its times.
       if (hasUnsavedLedger(cached)) await this.#writeLedger(cached);
-      if (hasUnsavedSeries(cached)) await this.#writeSeries(cached);
+      if (hasUnsavedRangeRetries(cached)) await this.#writeRangeRetries(cached);
       await this.history.write(
         recordLogOf(cached.id),
         superseded,
@@ -236,12 +245,12 @@ export class JobRecords {
     cached.ledgerEntries = [...cached.ledgerEntries.filter((entry) => !superseded.includes(entry)), ...entries];
   }
 
-  async #writeSeries(cached: CachedJob): Promise<void> {
-    const { id, record, seriesEntries: superseded } = cached;
-    const entries = encodeSeries(record);
-    const keepForMs = findOpenSeries(record).length > 0 ? LONGEST_MS : lifetimeOf(record, this.history.now);
-    await this.history.write(seriesLogOf(recordLogOf(id)), superseded, entries, keepForMs);
-    cached.seriesEntries = [...cached.seriesEntries.filter((entry) => !superseded.includes(entry)), ...entries];
+  async #writeRangeRetries(cached: CachedJob): Promise<void> {
+    const { id, record, rangeRetryEntries: superseded } = cached;
+    const entries = encodeRangeRetries(record);
+    const keepForMs = findOpenRangeRetries(record).length > 0 ? LONGEST_MS : lifetimeOf(record, this.history.now);
+    await this.history.write(rangeRetryLogOf(recordLogOf(id)), superseded, entries, keepForMs);
+    cached.rangeRetryEntries = [...cached.rangeRetryEntries.filter((entry) => !superseded.includes(entry)), ...entries];
   }
 
   #toNeededLogs(logs: SharedLogs, isComplete: boolean, isForPerson: boolean): SharedLogs {
@@ -360,10 +369,10 @@ export class JobRecords {
     };
     cached.merged = toMerged(recordLogOf(cached.id), cached.merged);
     cached.ledgerEntries = toMerged(ledgerLogOf(recordLogOf(cached.id)), cached.ledgerEntries);
-    const seriesLog = seriesLogOf(recordLogOf(cached.id));
-    // Most reads leave this log out, and only an open series has to be restored if the store has lost it.
-    if (logs.has(seriesLog) || findOpenSeries(cached.record).length > 0)
-      cached.seriesEntries = toMerged(seriesLog, cached.seriesEntries);
+    const rangeRetryLog = rangeRetryLogOf(recordLogOf(cached.id));
+    // Most reads leave this log out, and only an open range retry has to be restored if the store has lost it.
+    if (logs.has(rangeRetryLog) || findOpenRangeRetries(cached.record).length > 0)
+      cached.rangeRetryEntries = toMerged(rangeRetryLog, cached.rangeRetryEntries);
     if (isLost && cached.lastEnd) {
       const { name, type, ...event } = cached.lastEnd;
       // With `catchUpMs`, a reader of the id format would take the event as proof that no later time has run.
@@ -380,7 +389,7 @@ export class JobRecords {
     for (const cached of this.#cache.values()) {
       const { label } = cached.record;
       if (label.id === id && label.variant !== undefined)
-        Object.assign(cached, { record: emptyRecord(label), merged: [], ledgerEntries: [], seriesEntries: [] });
+        Object.assign(cached, { record: emptyRecord(label), merged: [], ledgerEntries: [], rangeRetryEntries: [] });
     }
   }
 
@@ -401,7 +410,7 @@ export class JobRecords {
       sharedEvents: [],
       merged: [],
       ledgerEntries: [],
-      seriesEntries: [],
+      rangeRetryEntries: [],
       readAt: 0,
       recordIds: [id],
       stored: undefined,
@@ -422,8 +431,8 @@ function hasUnsavedLedger({ record: { ledger }, ledgerEntries }: CachedJob): boo
   return ledger !== undefined && !encodeLedger(ledger).every((entry) => ledgerEntries.includes(entry));
 }
 
-function hasUnsavedSeries({ record, seriesEntries }: CachedJob): boolean {
-  return !encodeSeries(record).every((entry) => seriesEntries.includes(entry));
+function hasUnsavedRangeRetries({ record, rangeRetryEntries }: CachedJob): boolean {
+  return !encodeRangeRetries(record).every((entry) => rangeRetryEntries.includes(entry));
 }
 
 /** Leaves out the ledger of a job that is known to have none. */
@@ -431,13 +440,17 @@ function recordLogsOf({ record }: CachedJob, id: string): string[] {
   const current = findCurrentSchedule(record);
   const log = recordLogOf(id);
   const mayHaveLedger = record.ledger || !current || current.catchesUpAll;
-  return [log, ...(mayHaveLedger ? [ledgerLogOf(log)] : []), ...(expectsSeries(record) ? [seriesLogOf(log)] : [])];
+  return [
+    log,
+    ...(mayHaveLedger ? [ledgerLogOf(log)] : []),
+    ...(expectsRangeRetry(record) ? [rangeRetryLogOf(log)] : []),
+  ];
 }
 
-/** Only a job with a present problem and a range pays for this log. The next read of all jobs finds a new series too. */
-function expectsSeries(record: JobRecord): boolean {
+/** Only a job with a present problem and a range pays for this log. The next read of all jobs finds a new range retry too. */
+function expectsRangeRetry(record: JobRecord): boolean {
   const { times, requests = [], outcomes } = record;
-  if (findOpenSeries(record).length > 0 || (record.series && requests.some(isOpenRequest))) return true;
+  if (findOpenRangeRetries(record).length > 0 || (record.rangeRetries && requests.some(isOpenRequest))) return true;
   const hasProblem = requests.some(isOpenRequest) || times.some(({ state }) => state !== 'done' && state !== 'running');
   const latestTime = times.at(-1)?.time ?? 0;
   return hasProblem && outcomes?.spans.some((span) => isNotDone(span) && span.first < latestTime) === true;

@@ -11,7 +11,7 @@ import {
   type RecordedSchedule,
   type RecordPart,
   type RequestedRun,
-  type RetrySeries,
+  type RangeRetry,
   type RunDurations,
 } from '../record/job-record.js';
 import { OPEN_RESULTS, type Ledger, type OpenSpan } from '../record/ledger.js';
@@ -113,7 +113,7 @@ const ITEMS = {
     delayedFrom: optional(isTime),
     delayedUntil: optional(isTime),
     endedAt: optional(isTime),
-  } satisfies Fields<RetrySeries>,
+  } satisfies Fields<RangeRetry>,
   obstacle: {
     at: isTime,
     time: isTime,
@@ -183,7 +183,7 @@ export function ledgerLogOf(recordLog: string): string {
   return recordLog.replace(/record$/, 'ledger');
 }
 
-export function seriesLogOf(recordLog: string): string {
+export function rangeRetryLogOf(recordLog: string): string {
   return recordLog.replace(/record$/, 'series');
 }
 
@@ -231,8 +231,8 @@ export function encodeLedger(ledger: Ledger | undefined): string[] {
   ]);
 }
 
-export function encodeSeries({ series = [] }: JobRecord): string[] {
-  return toEntries(series.map((each) => encodeItem('series', each)));
+export function encodeRangeRetries({ rangeRetries = [] }: JobRecord): string[] {
+  return toEntries(rangeRetries.map((each) => encodeItem('series', each)));
 }
 
 export function isSameLedger(one: Ledger | undefined, other: Ledger | undefined): boolean {
@@ -280,7 +280,7 @@ function toPart(type: ItemType, fields: object, kind: JobKind): RecordPart {
     case 'request':
       return { requests: [fields as RequestedRun] };
     case 'series':
-      return { series: [fields as RetrySeries] };
+      return { rangeRetries: [fields as RangeRetry] };
     case 'open':
       return { ledger: { open: [fields as OpenSpan], closed: [] } };
     case 'closed':

@@ -12,7 +12,7 @@ import {
 import { merge } from '../record/record-merge.js';
 import { importHistory } from './earlier-releases.js';
 import { compareEvents, keyOf, readEvents, type JobEvent, type JobEvents, type StoredEvent } from './job-events.js';
-import { decodeRecord, isRecordLog, ledgerLogOf, seriesLogOf } from './record-format.js';
+import { decodeRecord, isRecordLog, ledgerLogOf, rangeRetryLogOf } from './record-format.js';
 import { inSlices } from './slices.js';
 
 /** The data that the logs have about one job. */
@@ -39,9 +39,9 @@ type Trace = Pick<JobEvent, 'id' | 'key' | 'schedule' | 'mode' | 'run'> & {
   readonly expected?: ExpectedJob;
 };
 
-/** Returns the entries of the log of a record, and those of its ledger and its series. */
+/** Returns the entries of the log of a record, and those of its ledger and its range retries. */
 export function entriesOfRecord(logs: SharedLogs, recordLog: string): string[] {
-  return [recordLog, ledgerLogOf(recordLog), seriesLogOf(recordLog)].flatMap((log) => logs.get(log) ?? []);
+  return [recordLog, ledgerLogOf(recordLog), rangeRetryLogOf(recordLog)].flatMap((log) => logs.get(log) ?? []);
 }
 
 /** Returns undefined if the entries have no record. */

@@ -8,7 +8,7 @@ const PAUSE_MS = 100;
 const MAX_KEYS = 1024;
 
 /** Successive head starts that no other process has used. Times are on the monotonic clock. */
-interface Series {
+interface Streak {
   readonly firstAt: number;
   lastAt: number;
 }
@@ -18,7 +18,7 @@ interface Series {
  * process gives them only now and then.
  */
 export class UnusedHeadStarts {
-  readonly #series = new Map<string, Series>();
+  readonly #streaks = new Map<string, Streak>();
 
   constructor(private readonly clock: Clock) {}
 
@@ -28,14 +28,14 @@ export class UnusedHeadStarts {
    */
   offer(key: string, followsOther: boolean): boolean {
     const now = this.clock.monotonic();
-    const series = this.#series.get(key);
-    if (!series || followsOther || now - series.lastAt > PATIENCE_MS) {
-      if (!series && this.#series.size >= MAX_KEYS) this.#series.delete(this.#series.keys().next().value!);
-      this.#series.set(key, { firstAt: now, lastAt: now });
+    const streak = this.#streaks.get(key);
+    if (!streak || followsOther || now - streak.lastAt > PATIENCE_MS) {
+      if (!streak && this.#streaks.size >= MAX_KEYS) this.#streaks.delete(this.#streaks.keys().next().value!);
+      this.#streaks.set(key, { firstAt: now, lastAt: now });
       return true;
     }
-    if (now - series.firstAt > PATIENCE_MS && now - series.lastAt < PAUSE_MS) return false;
-    series.lastAt = now;
+    if (now - streak.firstAt > PATIENCE_MS && now - streak.lastAt < PAUSE_MS) return false;
+    streak.lastAt = now;
     return true;
   }
 }

@@ -1,16 +1,16 @@
 import { formatTime } from '../../common/errors.js';
-import type { SeriesEnd } from '../planning/series-progress.js';
+import type { RangeRetryEnd } from '../planning/range-retry-progress.js';
 import {
   currentScheduleOf,
   isPaused,
-  MOST_SERIES,
+  MOST_RANGE_RETRIES,
   scheduleIdOf,
   type JobRecord,
-  type RetrySeries,
+  type RangeRetry,
 } from '../record/job-record.js';
 import { overlaps, spanAt, within, type Span } from '../record/span.js';
 import { findNotDoneSpans, findOutcomes } from '../record/outcome-facts.js';
-import { findFailedRun, findRemainingSpans, findSeriesUnderWay } from '../record/retry-series.js';
+import { findFailedRun, findRemainingSpans, findRangeRetriesUnderWay } from '../record/range-retries.js';
 import type { WatchedJob } from './job-attention.js';
 import { adviseOnTimes, commandFor } from './advised-commands.js';
 
@@ -20,28 +20,28 @@ type NamedJob = Pick<WatchedJob, 'name' | 'record'>;
 
 const NEEDS_INSTANCE = 'a running instance with the job in its code';
 
-export function describeSeriesEnd(
+export function describeRangeRetryEnd(
   { name, record }: NamedJob,
-  series: RetrySeries,
-  end: SeriesEnd,
+  retry: RangeRetry,
+  end: RangeRetryEnd,
   flags: string,
 ): string {
-  const subject = describeSeries(name, series);
+  const subject = describeRangeRetry(name, retry);
   const list = `\`${commandFor(name, flags)}\` lists the runs that are left.`;
   if (end.reason === 'failure') {
     const result = end.run.state === 'failed' ? 'has failed' : 'could not begin or was interrupted';
-    const goal = end.run.time > series.last ? 'continue with the range' : 'repeat it and continue with the others';
-    const delayed = findRemainingSpans(record, series)
-      .filter(({ first }) => first > series.last)
+    const goal = end.run.time > retry.last ? 'continue with the range' : 'repeat it and continue with the others';
+    const delayed = findRemainingSpans(record, retry)
+      .filter(({ first }) => first > retry.last)
       .map((span) => ` For the regular runs that it has delayed, ${adviseOnTimes(name, span, true, flags)}.`)
       .join('');
     return (
       `${subject} has stopped, because the run for ${formatTime(new Date(end.run.time))} ${result}. Check what that run has done. ` +
-      `To ${goal}, ${adviseOnTimes(name, series, true, flags)}.${delayed} ${list}`
+      `To ${goal}, ${adviseOnTimes(name, retry, true, flags)}.${delayed} ${list}`
     );
   }
   if (end.reason === 'full list') {
-    const rest = findRemainingSpans(record, series).map(describeSpan).join(' and ');
+    const rest = findRemainingSpans(record, retry).map(describeSpan).join(' and ');
     return (
       `${subject} has stopped, because later runs that are not done are about to push it out of the list. ` +
       `It has not completed the runs ${rest}. Keep these times, because the list may drop them. ${list}`
@@ -49,20 +49,20 @@ export function describeSeriesEnd(
   }
   if (end.reason === 'other schedule')
     return `${subject} has stopped, because the job has another schedule now (${currentScheduleOf(record).text}). ${list}`;
-  return `${subject} has ended without a failure.${describeOpenOmissions(record, series)}`;
+  return `${subject} has ended without a failure.${describeOpenOmissions(record, retry)}`;
 }
 
-/** Returns a report for each series that is under way, and for the last one if its failure is still open. */
-export function describeSeriesOf(job: NamedJob, flags: string): string[] {
+/** Returns a report for each range retry that is under way, and for the last one if its failure is still open. */
+export function describeRangeRetriesOf(job: NamedJob, flags: string): string[] {
   const { name, record } = job;
-  const underWay = findSeriesUnderWay(record).map(
-    (series) => `${describeSeries(name, series)} is under way. ${describeOutlook(record)}`,
+  const underWay = findRangeRetriesUnderWay(record).map(
+    (retry) => `${describeRangeRetry(name, retry)} is under way. ${describeOutlook(record)}`,
   );
-  const last = record.series?.at(-1);
-  // A later request for one of its times can fail too, and that has not stopped a series with nothing left.
+  const last = record.rangeRetries?.at(-1);
+  // A later request for one of its times can fail too, and that has not stopped a range retry with nothing left.
   if (!last || findRemainingSpans(record, last).length === 0) return underWay;
   const run = findFailedRun(record, last);
-  return run ? [...underWay, describeSeriesEnd(job, last, { reason: 'failure', run }, flags)] : underWay;
+  return run ? [...underWay, describeRangeRetryEnd(job, last, { reason: 'failure', run }, flags)] : underWay;
 }
 
 function describeOutlook(record: JobRecord): string {
@@ -71,15 +71,15 @@ function describeOutlook(record: JobRecord): string {
   return `Its runs start one after the other, between the regular runs. That needs ${NEEDS_INSTANCE}, which notices the request within a minute.`;
 }
 
-export function describeSeriesHandover(name: string, series: RetrySeries, flags: string): string {
+export function describeRangeRetryHandover(name: string, retry: RangeRetry, flags: string): string {
   return (
-    `${describeSeries(name, series)} is not finished, and this instance shuts down. It continues on ${NEEDS_INSTANCE}. ` +
+    `${describeRangeRetry(name, retry)} is not finished, and this instance shuts down. It continues on ${NEEDS_INSTANCE}. ` +
     `\`${commandFor(name, flags)}\` lists the runs that are left.`
   );
 }
 
-export function describeFullSeries(oldest: RetrySeries): string {
-  return `a job keeps the retries of ${MOST_SERIES} ranges, and the one ${describeSpan(oldest)} is still under way. Wait for its end.`;
+export function describeFullRangeRetries(oldest: RangeRetry): string {
+  return `a job keeps the retries of ${MOST_RANGE_RETRIES} ranges, and the one ${describeSpan(oldest)} is still under way. Wait for its end.`;
 }
 
 /** Returns what a retry of this range does not start, in sentences that each begin with a space. */
@@ -127,8 +127,8 @@ function describeOpenOmissions(record: JobRecord, range: Span): string {
   ].join('');
 }
 
-function describeSeries(name: string, series: RetrySeries): string {
-  return `The retry of the range of ${name} ${describeSpan(series)}`;
+function describeRangeRetry(name: string, retry: RangeRetry): string {
+  return `The retry of the range of ${name} ${describeSpan(retry)}`;
 }
 
 function describeSpan({ first, last }: Span): string {

@@ -7,72 +7,72 @@ import {
   START_GRACE_MS,
   type JobRecord,
   type RequestedRun,
-  type RetrySeries,
+  type RangeRetry,
 } from '../record/job-record.js';
 import { contains, spanAt } from '../record/span.js';
 import { isNotDone, MOST_OUTCOME_SPANS } from '../record/outcomes.js';
 import { findRequests } from '../record/requested-runs.js';
-import { findFailedRun, findOpenSeries, findRemainingSpans } from '../record/retry-series.js';
+import { findFailedRun, findOpenRangeRetries, findRemainingSpans } from '../record/range-retries.js';
 import { findRetry } from './incomplete-run.js';
 import { findWaitingSpans } from './waiting-runs.js';
 
-/** One run of a series, and the regular runs around it, add fewer spans to the outcomes. */
+/** One run of a range retry, and the regular runs around it, add fewer spans to the outcomes. */
 const SPARE_SPANS = 8;
 
-/** Why a series ends. */
-export type SeriesEnd =
+/** Why a range retry ends. */
+export type RangeRetryEnd =
   | { readonly reason: 'completed' | 'other schedule' | 'full list' }
   | { readonly reason: 'failure'; readonly run: RequestedRun };
 
-export interface SeriesRun {
+export interface RangeRetryRun {
   readonly time: number;
-  /** When its series was requested. */
+  /** When its range retry was requested. */
   readonly requestedAt: number;
 }
 
-/** Returns undefined while the series goes on. */
-export function findSeriesEnd(record: JobRecord, series: RetrySeries, own: JobSchedule): SeriesEnd | undefined {
-  const run = findFailedRun(record, series);
+/** Returns undefined while the range retry goes on. */
+export function findRangeRetryEnd(record: JobRecord, retry: RangeRetry, own: JobSchedule): RangeRetryEnd | undefined {
+  const run = findFailedRun(record, retry);
   if (run) return { reason: 'failure', run };
   const current = findCurrentSchedule(record);
   if (!current || isRunning(record)) return undefined;
-  if (scheduleIdOf(current) !== series.schedule) return { reason: 'other schedule' };
-  if (isAboutToBeDropped(record, series)) return { reason: 'full list' };
-  const isRecorded = !isPaused(record) && (current.nextAt ?? 0) > (series.delayedUntil ?? series.last);
-  const isCompleted = isRecorded && isOwn(series, own) && findNextTime(record, series, own) === undefined;
+  if (scheduleIdOf(current) !== retry.schedule) return { reason: 'other schedule' };
+  if (isAboutToBeDropped(record, retry)) return { reason: 'full list' };
+  const isRecorded = !isPaused(record) && (current.nextAt ?? 0) > (retry.delayedUntil ?? retry.last);
+  const isCompleted = isRecorded && isOwn(retry, own) && findNextTime(record, retry, own) === undefined;
   return isCompleted ? { reason: 'completed' } : undefined;
 }
 
-/** Returns the run of a series that can start now, unless the job has a repeat or a request to start first. */
-export function findSeriesRun(record: JobRecord, own: JobSchedule, now: number): SeriesRun | undefined {
-  const runs = findOpenSeries(record)
-    .filter((series) => isOwn(series, own) && !findSeriesEnd(record, series, own))
-    .flatMap((series) => {
-      const time = findNextTime(record, series, own);
-      return time === undefined ? [] : { time, requestedAt: series.requestedAt };
+/** Returns the run of a range retry that can start now, unless the job has a repeat or a request to start first. */
+export function findRangeRetryRun(record: JobRecord, own: JobSchedule, now: number): RangeRetryRun | undefined {
+  const runs = findOpenRangeRetries(record)
+    .filter((retry) => isOwn(retry, own) && !findRangeRetryEnd(record, retry, own))
+    .flatMap((retry) => {
+      const time = findNextTime(record, retry, own);
+      return time === undefined ? [] : { time, requestedAt: retry.requestedAt };
     });
   const [run] = runs;
   if (!run || isRunning(record) || isRegularRunDue(record, now)) return undefined;
   return startsAnyway(record, run.time, now) ? undefined : run;
 }
 
-function findNextTime(record: JobRecord, series: RetrySeries, { timeAfter }: JobSchedule): number | undefined {
+function findNextTime(record: JobRecord, retry: RangeRetry, { timeAfter }: JobSchedule): number | undefined {
   if (!timeAfter) return undefined;
-  const spans = findRemainingSpans(record, series).filter(({ first, last }) => timeAfter(first - 1) <= last);
+  const spans = findRemainingSpans(record, retry).filter(({ first, last }) => timeAfter(first - 1) <= last);
   // The delayed regular runs come first. Otherwise, their spans would pile up, and push the range out of the record.
-  const span = spans.find(({ first }) => first > series.last) ?? spans[0];
+  const span = spans.find(({ first }) => first > retry.last) ?? spans[0];
   return span && timeAfter(span.first - 1);
 }
 
-/** Only the outcomes show how far a series has come, and new problems push the oldest ones out of the record. */
-function isAboutToBeDropped(record: JobRecord, series: RetrySeries): boolean {
+/** Only the outcomes show how far a range retry has come, and new problems push the oldest ones out of the record. */
+function isAboutToBeDropped(record: JobRecord, retry: RangeRetry): boolean {
   const spans = record.outcomes?.spans ?? [];
-  const [next] = findRemainingSpans(record, series);
-  if (!next || !spans.some((span) => isNotDone(span) && span.last > series.requestedAt)) return false;
+  const [next] = findRemainingSpans(record, retry);
+  if (!next || !spans.some((span) => isNotDone(span) && span.last > retry.requestedAt)) return false;
   return spans.filter(({ last }) => last >= next.first).length > MOST_OUTCOME_SPANS - SPARE_SPANS;
 }
 
-function isOwn({ schedule }: RetrySeries, own: JobSchedule): boolean {
+function isOwn({ schedule }: RangeRetry, own: JobSchedule): boolean {
   return schedule === scheduleIdOf(own);
 }
 
@@ -87,7 +87,7 @@ function isRegularRunDue(record: JobRecord, now: number): boolean {
   return nextAt <= now || record.times.some(({ time, executions }) => executions === 0 && isDue(time));
 }
 
-/** The series waits for a run that `catchUp` or another request starts, so that the oldest run still comes first. */
+/** The range retry waits for a run that `catchUp` or another request starts, so that the oldest run still comes first. */
 function startsAnyway(record: JobRecord, time: number, now: number): boolean {
   const entry = findTime(record, time);
   if (entry && findRetry(record, entry, now)) return true;
