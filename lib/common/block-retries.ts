@@ -15,7 +15,7 @@ export class BlockRetries {
   ) {}
 
   /** Call this when the time has run out. Returns whether to try again, and counts that retry. */
-  claim(): boolean {
+  take(): boolean {
     const followsBlock = (this.timers.eventLoop?.recentBlockMs ?? 0) > 0;
     return followsBlock && this.#count++ < this.most;
   }

@@ -156,7 +156,7 @@ export interface LockStore {
    */
   onRelease?(key: string, wake: () => void, owner?: string): () => void;
 
-  /** @deprecated The lock manager doesn't call it. It claims a reserved key with `acquire` and `previousOwner`. */
+  /** @deprecated The lock manager doesn't call it. It picks up a reserved key with `acquire` and `previousOwner`. */
   takeHandOff?(key: string, owner: string): HandOff | undefined;
 
   /**

@@ -39,7 +39,7 @@ describe.each([
   it('and in its turn, although the previous holder computes for longer than the ttl after its release', async () => {
     const { locks, losses } = await setUp();
     const key = randomUUID();
-    // Only a process that has waited before sends a claim with its release.
+    // Only a process that has waited before sends a pickup with its release.
     await Promise.all([1, 2, 3].map(() => locks.withLock(key, OPTIONS, () => locks.inspect(key))));
     const first = locks.withLock(key, OPTIONS, () => locks.inspect(key)).then(() => blockEventLoop(1100));
     const order: number[] = [];

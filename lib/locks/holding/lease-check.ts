@@ -26,7 +26,7 @@ export class LeaseCheck {
 
   constructor(
     private readonly timers: Timers,
-    private readonly watchdog: Pick<Watchdog, 'blockedMs' | 'catchUp'>,
+    private readonly watchdog: Pick<Watchdog, 'blockedMs' | 'handleOverdue'>,
   ) {}
 
   /**
@@ -39,9 +39,9 @@ export class LeaseCheck {
       const refreshedBefore = this.#refreshedCalls;
       let isAnswered = false;
       // Work that has begun needs its renewals too. They must be sent before this work can block the event loop again.
-      this.watchdog.catchUp();
+      this.watchdog.handleOverdue();
       yield this.#renewBriefly(lock).then((result) => (isAnswered = result));
-      this.watchdog.catchUp();
+      this.watchdog.handleOverdue();
       if (!isAnswered || lock.loss) return;
       if (!lock.isStale) return void this.#refreshedCalls++;
       // If the same answer has let another call begin, this call is one step closer to its own turn.

@@ -82,7 +82,7 @@ export class Watchdog {
   }
 
   /** Handles what is overdue, without waiting for the event loop to run its timers. */
-  catchUp(): void {
+  handleOverdue(): void {
     this.#timer.fireIfDue();
   }
 

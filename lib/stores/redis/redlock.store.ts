@@ -67,7 +67,7 @@ export class RedlockStore implements PrimaryStore {
   #hasWarnedAboutLongLock = false;
   /** Only for a single node. Several would each hand the key to another waiter, and none would get a majority. */
   readonly #handOffs: HandOffListener | undefined;
-  /** @deprecated Returns no grant. Claim a reserved key with `acquire` and `previousOwner`. */
+  /** @deprecated Returns no grant. Pick up a reserved key with `acquire` and `previousOwner`. */
   readonly takeHandOff?: (key: string, owner: string) => HandOff | undefined;
   readonly leaveQueue?: (key: string, owner: string) => void;
   readonly list?: (query: KeyQuery) => Promise<KeyPage>;

@@ -13,12 +13,12 @@ export const queueCases: ContractCases = {
     await prepareQueue(context);
     const [previousOwner, owner] = [context.newOwner(), context.newOwner()];
     const previous = store.acquire(key, previousOwner, LONG_MS, { joinsQueue: true });
-    const [released, claim] = store.batch(() => [
+    const [released, pickup] = store.batch(() => [
       store.release(key, holder.owner),
       store.acquire(key, owner, LONG_MS, { joinsQueue: true, previousOwner }),
     ]);
-    const wasOvertaken = await Promise.race([previous.then(() => false), claim.then(() => true)]);
-    const results = await Promise.all([previous, claim, released]);
+    const wasOvertaken = await Promise.race([previous.then(() => false), pickup.then(() => true)]);
+    const results = await Promise.all([previous, pickup, released]);
     // The lock manager ends both attempts in the same way.
     if (results[0].acquired) await store.release(key, previousOwner);
     else if (wasOvertaken) store.leaveQueue(key, previousOwner);

@@ -15,18 +15,18 @@ describe('BlockRetries', () => {
 
   it('allows a retry only shortly after a block', async () => {
     const { runtime, block, retries } = setUp();
-    expect(retries.claim()).toBe(false);
+    expect(retries.take()).toBe(false);
     block();
-    expect(retries.claim()).toBe(true);
+    expect(retries.take()).toBe(true);
     await runtime.advance(1000);
-    expect(retries.claim()).toBe(false);
+    expect(retries.take()).toBe(false);
   });
 
   it('allows no more than its limit, until the step has succeeded', () => {
     const { block, retries } = setUp();
     block();
-    expect([retries.claim(), retries.claim(), retries.claim()]).toEqual([true, true, false]);
+    expect([retries.take(), retries.take(), retries.take()]).toEqual([true, true, false]);
     retries.reset();
-    expect(retries.claim()).toBe(true);
+    expect(retries.take()).toBe(true);
   });
 });

@@ -44,7 +44,7 @@ function folding(fold: (key: string) => string): StoreClass {
 /** Each store has one bug, and must fail at least the given test. */
 const MUTANTS: [description: string, failing: string, StoreClass][] = [
   [
-    'keeps the place of an attempt that a claim has replaced before its answer',
+    'keeps the place of an attempt that a pickup has replaced before its answer',
     'an attempt replaces a previous one that is still unanswered',
     class extends MemoryStore {
       readonly #places = new Set<string>();

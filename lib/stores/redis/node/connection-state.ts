@@ -302,7 +302,7 @@ export class ConnectionState {
     if (this.isConnected) return;
     if (isClientTimeout(failure.reason)) {
       // The client connects again by itself.
-      if (this.#blockRetries.claim()) return;
+      if (this.#blockRetries.take()) return;
       failure = this.#withRecentBlock(failure);
     }
     const { reason } = failure;

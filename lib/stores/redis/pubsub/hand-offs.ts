@@ -12,7 +12,7 @@ interface QueuedAttempt {
   readonly entry: QueueEntry;
   /** The attempt whose place this one takes. */
   readonly previousOwner: string | undefined;
-  /** The attempt that takes the place of this one, and claims the key if it is reserved for this one. */
+  /** The attempt that takes the place of this one, and picks up the key if it is reserved for this one. */
   nextOwner?: string;
   hasReservation?: true;
 }
@@ -26,7 +26,7 @@ const MAX_ABANDONED = 4096;
 
 /**
  * Receives the hand-offs of one node. The release of a key makes the first attempt in the queue the owner for up to 2 s
- * (`HAND_OFF_MS`), and publishes a message to its process. The message only wakes the caller. Its next attempt claims
+ * (`HAND_OFF_MS`), and publishes a message to its process. The message only wakes the caller. Its next attempt picks up
  * the key, and gets a token and the whole ttl.
  *
  * Every user who may publish on this Redis can send messages to this channel. So each attempt puts a new secret into the
@@ -81,7 +81,7 @@ export class HandOffs implements HandOffListener {
     this.#queued.delete(owner);
     this.#abandoned.set(owner, attempt);
     if (this.#abandoned.size > MAX_ABANDONED) this.#abandoned.delete(this.#abandoned.keys().next().value!);
-    // The claim may not have arrived.
+    // The pickup may not have arrived.
     const { key, previousOwner = '' } = attempt;
     if (this.#abandoned.get(previousOwner)?.hasReservation) this.onUnwanted?.(key, previousOwner);
   }
@@ -119,9 +119,9 @@ export class HandOffs implements HandOffListener {
     const attempt = this.#queued.get(owner) ?? this.#abandoned.get(owner);
     if (!attempt || hash('sha1', signedPart + attempt.secret) !== signature) return;
     if (!this.#abandoned.has(owner)) return attempt.entry.wake?.();
-    // The message can arrive before the answer to a claim that went with the release.
-    const isBeingClaimed = this.#queued.has(attempt.nextOwner ?? '');
-    if (isBeingClaimed) attempt.hasReservation = true;
+    // The message can arrive before the answer to a pickup that went with the release.
+    const isBeingPickedUp = this.#queued.has(attempt.nextOwner ?? '');
+    if (isBeingPickedUp) attempt.hasReservation = true;
     else this.onUnwanted?.(attempt.key, owner);
   }
 }

@@ -185,7 +185,7 @@ export class Primary {
     const found = await client.eval(READ_PROBE, 1, name);
     if (String(found) !== '0') return;
     // If its writer doesn't find the probe either, it has expired.
-    const hasExpired = retries.claim() && String(await newClient.eval(READ_PROBE, 1, name)) === '0';
+    const hasExpired = retries.take() && String(await newClient.eval(READ_PROBE, 1, name)) === '0';
     if (hasExpired) return this.#compareServers(newClient, retries);
     if (!settings.own) settings.warn(STILL_ON_OLD_PRIMARY);
     else if (client.status === 'ready' && !this.#checks.isClosed) client.disconnect(true);

@@ -205,7 +205,7 @@ export class WaitConnection {
         await connection.ready;
         return connection;
       } catch (error) {
-        if (!isClientTimeout(reasonOf(error)) || !retries.claim()) throw error;
+        if (!isClientTimeout(reasonOf(error)) || !retries.take()) throw error;
       }
     }
   }

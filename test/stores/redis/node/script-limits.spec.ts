@@ -157,7 +157,7 @@ describe('The lock scripts', () => {
     expect(await client.get(LOCK)).toBe('p/next');
   });
 
-  it('let an attempt claim a key that an instance without a protocol version has handed to it', async () => {
+  it('let an attempt pick up a key that an instance without a protocol version has handed to it', async () => {
     const { send } = await connect();
     await client.set(LOCK, 'p/12/2000');
     expect(await send('queue', 'p/2', after('p/1'))).toBe('no');

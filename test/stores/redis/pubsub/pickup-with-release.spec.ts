@@ -81,9 +81,9 @@ describe.each(IS_THOROUGH ? TOPOLOGIES : TOPOLOGIES.slice(0, 1))('On %s, the nex
     return { key, store, faults, warnings, locks, queue, countAttempts };
   }
 
-  it('claims the key before the release is answered, and needs no further request', async () => {
+  it('picks up the key before the release is answered, and needs no further request', async () => {
     const { key, store, locks, queue, countAttempts } = await open();
-    // In a Cluster, the claim would overtake a release whose script has to be loaded first.
+    // In a Cluster, the pickup would overtake a release whose script has to be loaded first.
     await (await locks.acquire(key)).release();
     const held = await locks.acquire(key);
     const next = await queue({ ttl: '1h' });
@@ -124,7 +124,7 @@ describe.each(IS_THOROUGH ? TOPOLOGIES : TOPOLOGIES.slice(0, 1))('On %s, the nex
       return { ...here, held: await next.lock };
     }
 
-    it('claims the key with the release too', async () => {
+    it('picks up the key with the release too', async () => {
       const { key, store, locks, held, countAttempts } = await openSubscribed();
       const attemptsBefore = countAttempts();
       const next = locks.acquire(key, { wait: '2m', ttl: '1h' });
@@ -151,7 +151,7 @@ describe.each(IS_THOROUGH ? TOPOLOGIES : TOPOLOGIES.slice(0, 1))('On %s, the nex
     it.each([
       ['reaches the server', 'hang'],
       ['is answered', 'late'],
-    ] as const)('leaves no place behind if that attempt %s after the claim', async (_when, fault) => {
+    ] as const)('leaves no place behind if that attempt %s after the pickup', async (_when, fault) => {
       const { key, store, faults, warnings, locks, held } = await openSubscribed();
       const leaveQueue = jest.spyOn(store, 'leaveQueue');
       faults.fail('acquire', fault, 1);
@@ -178,7 +178,7 @@ describe.each(IS_THOROUGH ? TOPOLOGIES : TOPOLOGIES.slice(0, 1))('On %s, the nex
       expect(warnings).toEqual([]);
     });
 
-    it('keeps the place of its claim if that attempt is answered later, and another process is first', async () => {
+    it('keeps the place of its pickup if that attempt is answered later, and another process is first', async () => {
       const { key, faults, locks, held } = await openSubscribed();
       const other = await (await open(key)).queue();
       faults.fail('acquire', 'late', 1);
@@ -219,7 +219,7 @@ describe.each(IS_THOROUGH ? TOPOLOGIES : TOPOLOGIES.slice(0, 1))('On %s, the nex
     expect(order).toEqual(['previous caller', 'next call']);
   });
 
-  it.each(['gives up', 'is shut down'])('passes the key on if it %s during its claim', async (reason) => {
+  it.each(['gives up', 'is shut down'])('passes the key on if it %s during its pickup', async (reason) => {
     const { key, locks, queue, countAttempts } = await open();
     const other = await open(key);
     const controller = new AbortController();
@@ -237,7 +237,7 @@ describe.each(IS_THOROUGH ? TOPOLOGIES : TOPOLOGIES.slice(0, 1))('On %s, the nex
     expect((await last.lock).held).toBe(true);
   });
 
-  it.each(['a reader', 'several keys', 'minHold'])('sends no claim for %s, and still gets the key', async (kind) => {
+  it.each(['a reader', 'several keys', 'minHold'])('sends no pickup for %s, and still gets the key', async (kind) => {
     const { key, locks, queue, countAttempts } = await open();
     const held = await locks.acquire(key, { minHold: kind === 'minHold' ? '1h' : 0 });
     const next = await queue(
