@@ -2,10 +2,9 @@ import { LONGEST_MS } from '../../common/duration.js';
 import type { SharedLogs } from '../../stores/support/shared-logs.js';
 import type { JobLabel } from '../job-identity.js';
 import { emptyRecord, findCurrentSchedule, isPaused, recordIdOf, type JobRecord } from '../record/job-record.js';
-import { emptied, type Transition } from '../record/job-transitions.js';
-import { withUnknownGap, withUnknownTimes, withUnseenRuns } from '../record/outcome-transitions.js';
+import type { Transition } from '../record/job-transitions.js';
+import { withUnknownTimes } from '../record/outcome-transitions.js';
 import { isNotDone } from '../record/outcomes.js';
-import { merge } from '../record/record-merge.js';
 import { isOpenRequest } from '../record/requested-runs.js';
 import { findOpenRangeRetries } from '../record/range-retries.js';
 import { isDeploymentOver, planMoves, withoutPastEvents } from './history-migration.js';
@@ -20,6 +19,7 @@ import {
   recordLogOf,
   rangeRetryLogOf,
 } from './record-format.js';
+import { reconcile, type LocalCopy, type RecordRead } from './record-reconciliation.js';
 import { inSlices, mapInSlices } from './slices.js';
 import {
   entriesOfRecord,
@@ -45,18 +45,13 @@ export interface KnownJob {
   readonly readAt: number;
 }
 
-interface CachedJob {
+interface CachedJob extends LocalCopy {
   id: string;
-  record: JobRecord;
   events: JobEvents;
   sharedEvents: JobEvents;
   readAt: number;
   /** Includes former ids. */
   recordIds: readonly string[];
-  /** The record that the store has, in its encoded form. Undefined if the store has none. */
-  stored: string | undefined;
-  /** The time of the label in that record. Each run raises it, so it falls only if the store goes back to a snapshot. */
-  storedAt: number;
   /** The entries of its log that `record` includes. The next write removes them, and keeps those of concurrent writers. */
   merged: readonly string[];
   /** The same for the log of its ledger. */
@@ -69,16 +64,6 @@ interface CachedJob {
   /** Saves decoding a record again, which rarely changes between two reads. */
   lastRead?: { readonly text: string; readonly record: JobRecord | undefined };
   lastEnd?: StoredEvent | undefined;
-  /** The time of a run that has registered the job anew, because no read had succeeded. The next read clears it. */
-  unreadBefore?: number | undefined;
-}
-
-interface ReadRecord {
-  readonly logs: SharedLogs;
-  /** The merge of the entries that these logs have for the job. */
-  readonly stored: JobRecord | undefined;
-  /** Also has the facts of former ids and of earlier releases. */
-  readonly record: JobRecord | undefined;
 }
 
 /** The records of all jobs. The methods that wait for the store throw `LockUnavailableError`. */
@@ -179,7 +164,7 @@ export class JobRecords {
       const text = entries.join('\n');
       if (cached.lastRead?.text !== text) cached.lastRead = { text, record: readRecord(entries, this.history.now) };
       const stored = cached.lastRead.record;
-      this.#absorb(cached, { logs, stored, record: stored }, cached.writes === writes[index], readAt);
+      this.#absorb(cached, { stored, record: stored, isCurrent: cached.writes === writes[index] }, logs, readAt);
     }
   }
 
@@ -262,7 +247,7 @@ export class JobRecords {
   #absorbJob(cached: CachedJob, job: StoredJob, logs: SharedLogs, isCurrent: boolean, readAt: number): void {
     Object.assign(cached, { sharedEvents: job.events, recordIds: recordIdsOf(job) });
     const stored = job.copies.find(({ label }) => recordIdOf(label) === cached.id);
-    this.#absorb(cached, { logs, stored, record: job.record }, isCurrent, readAt);
+    this.#absorb(cached, { stored, record: job.record, isCurrent }, logs, readAt);
   }
 
   async #loadEvents(
@@ -354,34 +339,18 @@ export class JobRecords {
     for (const move of moves) await this.history.move(cached.id, move);
   }
 
-  #absorb(cached: CachedJob, { logs, stored, record }: ReadRecord, isCurrent: boolean, readAt: number): void {
-    const isLost = isCurrent && !stored && cached.stored !== undefined;
-    const hasGoneBack = isCurrent && stored !== undefined && stored.label.at < cached.storedAt;
-    if (isLost || hasGoneBack) cached.record = withUnknownTimes(cached.record, this.history.now);
-    const known = isLost ? emptied(cached.record) : cached.record;
-    cached.record = withUnseenRuns(known, merge(known, record ? [record] : [], this.history.now), this.history.now);
-    if (cached.unreadBefore !== undefined)
-      cached.record = withUnknownGap(cached.record, cached.unreadBefore, this.history.now);
+  #absorb(cached: CachedJob, read: RecordRead, logs: SharedLogs, readAt: number): void {
+    const { record, fault } = reconcile(cached, read, this.history.now);
+    cached.record = record;
     cached.unreadBefore = undefined;
-    const toMerged = (log: string, known: readonly string[]): readonly string[] => {
-      const entries = (stored && logs.get(log)) ?? [];
-      return isCurrent ? entries : [...new Set([...known, ...entries])];
-    };
-    cached.merged = toMerged(recordLogOf(cached.id), cached.merged);
-    cached.ledgerEntries = toMerged(ledgerLogOf(recordLogOf(cached.id)), cached.ledgerEntries);
-    const rangeRetryLog = rangeRetryLogOf(recordLogOf(cached.id));
-    // Most reads leave this log out, and only an open range retry has to be restored if the store has lost it.
-    if (logs.has(rangeRetryLog) || findOpenRangeRetries(cached.record).length > 0)
-      cached.rangeRetryEntries = toMerged(rangeRetryLog, cached.rangeRetryEntries);
-    if (isLost && cached.lastEnd) {
-      const { name, type, ...event } = cached.lastEnd;
-      // With `catchUpMs`, a reader of the id format would take the event as proof that no later time has run.
-      void this.history.record(name, type, { ...event, catchUpMs: undefined });
-    }
     cached.readAt = Math.max(cached.readAt, readAt);
-    if (!isCurrent) return;
-    cached.stored = stored && encodeRecord(stored).join('\n');
-    cached.storedAt = stored?.label.at ?? 0;
+    noteStoredEntries(cached, read, logs);
+    if (fault === 'data loss' && cached.lastEnd) this.#restoreEvent(cached.lastEnd);
+  }
+
+  #restoreEvent({ name, type, ...event }: StoredEvent): void {
+    // With `catchUpMs`, a reader of the id format would take the event as proof that no later time has run.
+    void this.history.record(name, type, { ...event, catchUpMs: undefined });
   }
 
   /** Empties the records of the variants of this id, because the record without a variant has replaced them. */
@@ -421,6 +390,24 @@ export class JobRecords {
     this.#cache.set(id, cached);
     return cached;
   }
+}
+
+/** Remembers what the store has, which decides whether a write is needed, and which entries it replaces. */
+function noteStoredEntries(cached: CachedJob, { stored, isCurrent }: RecordRead, logs: SharedLogs): void {
+  const toMerged = (log: string, known: readonly string[]): readonly string[] => {
+    const entries = (stored && logs.get(log)) ?? [];
+    return isCurrent ? entries : [...new Set([...known, ...entries])];
+  };
+  const recordLog = recordLogOf(cached.id);
+  cached.merged = toMerged(recordLog, cached.merged);
+  cached.ledgerEntries = toMerged(ledgerLogOf(recordLog), cached.ledgerEntries);
+  const rangeRetryLog = rangeRetryLogOf(recordLog);
+  // Most reads leave this log out, and only an open range retry has to be restored if the store has lost it.
+  if (logs.has(rangeRetryLog) || findOpenRangeRetries(cached.record).length > 0)
+    cached.rangeRetryEntries = toMerged(rangeRetryLog, cached.rangeRetryEntries);
+  if (!isCurrent) return;
+  cached.stored = stored && encodeRecord(stored).join('\n');
+  cached.storedAt = stored?.label.at ?? 0;
 }
 
 function isEmpty({ schedules, forgottenAt }: JobRecord): boolean {
