@@ -1,4 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
+import { Redis } from 'ioredis';
 import { randomUUID } from 'node:crypto';
 import type { LockOptions } from '../../../../lib/locks/lock.options.js';
 import { LockManager } from '../../../../lib/manager/lock-manager.js';
@@ -262,3 +263,27 @@ describe.each(IS_THOROUGH ? TOPOLOGIES : TOPOLOGIES.slice(0, 1))('On %s, the nex
     await eventually(async () => expect(await locks.inspect(key)).toMatchObject({ locked: false }));
   });
 });
+
+it.each(['resetchannels', '-subscribe'])(
+  'A user with %s sends no pickup, so that those who poll can find the key free',
+  async (rule) => {
+    const server = await RedisServer.start();
+    onTestFinished(() => server.stop());
+    const admin = new Redis(server.url);
+    await admin.acl('SETUSER', 'app', 'on', '>secret', '~*', '&*', '+@all', rule).finally(() => admin.disconnect());
+    const nodes = [server.url.replace('//', '//app:secret@')];
+    const store = await connectRedis({ nodes, ttlMs: 30_000, nodeTimeout: '10s', log: () => undefined });
+    const locks = new LockManager(store);
+    onTestFinished(() => locks.shutdown(0));
+    const attempts = jest.spyOn(store, 'acquire');
+    const held = await locks.acquire('stock');
+    // This refusal shows that attempts get no place in the queue.
+    await expect(locks.acquire('stock', { wait: '1ms' })).rejects.toMatchObject({ code: 'LOCK_BUSY' });
+
+    const next = locks.acquire('stock', { wait: '2m' });
+    attempts.mockClear();
+    const released = held.release();
+    expect(attempts.mock.calls.length).toBe(0);
+    expect([await released, await (await next).release()]).toEqual([true, true]);
+  },
+);
