@@ -52,6 +52,14 @@ export function describeSecondCall(method: string, key: string): string {
   );
 }
 
+/** Leaves out the key, because it is made of arguments. */
+export function describeCollidingCalls(method: string, firstJob: string, secondJob: string): string {
+  return (
+    `The cron jobs ${quote(firstJob)} and ${quote(secondJob)} call ${method} with the same key and scheduled time, but with different arguments. \`oncePerTick\` takes both calls for the same work, and skips one of them. ` +
+    'If they do different work, put the argument that differs into the key. A changed key loses its completion markers, so deploy that between two runs.'
+  );
+}
+
 export function describeRepeatedCall(method: string): string {
   return (
     `\`oncePerTick\` has no effect on ${method} in a job that has a lock. If \`catchUp\` or a retry repeats the job, its completed calls run again. ` +
