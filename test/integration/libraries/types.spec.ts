@@ -80,7 +80,7 @@ it('The work of fencedTransaction gets the transaction type of each library, als
     const files = [join(folder, 'libraries.ts'), join(folder, 'mistakes.ts')];
     await writeFile(files[0]!, PROGRAM);
     await writeFile(files[1]!, MISTAKES);
-    for (const page of ['README.md', 'docs/guarded-writes.md']) {
+    for (const page of ['README.md', 'docs/guarded-writes.md', 'docs/startup-migrations.md']) {
       const file = join(folder, `${page.replace('/', '-')}.ts`);
       await writeFile(file, new Snippets(page).claim("from 'typeorm'").code);
       files.push(file);
