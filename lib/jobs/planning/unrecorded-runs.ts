@@ -33,9 +33,11 @@ export function findSamples(record: JobRecord, own: JobSchedule, after: number):
   return groupBy(unstarted, ({ schedule }) => schedule).flatMap(([oldest]) => {
     const { schedule, time } = oldest!;
     const timeAfter = findTimeAfter(record, own, schedule);
-    const last = findSpansWithoutRun(record, schedule).at(-1)?.last ?? 0;
-    if (!timeAfter || last <= after) return [];
-    const picked = pickTimes(timeAfter, { first: Math.max(time, after + 1), last });
+    const span = findSpansWithoutRun(record, schedule).at(-1);
+    if (!timeAfter || !span || span.last <= after) return [];
+    // Only the ends of a range have entries, so the times right after the checked ones can have none.
+    const continuesCheck = after > 0 && (time <= after || span.first <= timeAfter(after));
+    const picked = pickTimes(timeAfter, { first: continuesCheck ? after + 1 : time, last: span.last });
     const times = picked.filter((each) => hasNoRecordedRun(record, each));
     return times.length > 0 ? { schedule, timeAfter, times } : [];
   });

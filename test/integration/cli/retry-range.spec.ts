@@ -105,15 +105,14 @@ describe('The runs that PostgreSQL has refused to record before a restart', () =
       await admin.query('drop trigger refuse on distributed_lock_log');
       app = await start();
 
-      // A time that passes while `jobs()` reads the marks counts as missed in that one answer.
-      await eventually(async () => {
-        const [{ notDone = [] } = {}] = await app.get(LockManager).jobs();
-        expect(notDone).toContainEqual(expect.objectContaining({ result: 'unknown' }));
-        const ofUnrecordedRuns = notDone.filter(({ first, last }) =>
-          unrecorded.some((time) => Number(first) <= time && time <= Number(last)),
-        );
-        expect(ofUnrecordedRuns.filter(({ result }) => result !== 'unknown')).toEqual([]);
+      const { notDone } = await eventually(async () => {
+        const [job] = await app.get(LockManager).jobs();
+        expect(job!.notDone).toContainEqual(expect.objectContaining({ result: 'unknown' }));
+        return job!;
       });
+      const known = notDone!.filter(({ result }) => result !== 'unknown');
+      const isListed = (time: number) => known.some(({ first, last }) => Number(first) <= time && time <= Number(last));
+      expect(unrecorded.filter(isListed)).toEqual([]);
     } finally {
       await Promise.all([app.close(), admin.end()]);
       await server.stop();

@@ -1,9 +1,15 @@
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
-import { LockUnavailableError, ScheduledTime, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
+import {
+  LockManager,
+  LockUnavailableError,
+  ScheduledTime,
+  WithLock,
+  type WithLockDecoratorOptions,
+} from 'nestjs-fenced-lock';
 import { jobs } from '../../../lib/cli/job-commands.js';
 import { parseArguments } from '../../../lib/cli/usage.js';
-import { DUE, jobClass, pass, passUntil, setUpApplications, UTC } from '../../support/locks/job-application.js';
+import { DUE, jobClass, pass, passUntil, setUpApplications, sleep, UTC } from '../../support/locks/job-application.js';
 import { withMethods } from '../../support/locks/manual-locks.js';
 import { PHRASES } from '../../support/phrases.js';
 
@@ -116,6 +122,36 @@ describe('Runs that could not be recorded before their instance stopped', () => 
       [2, 36, 'unknown'],
       [37, 40, 'missed'],
     ]);
+  });
+
+  describe.each([
+    ['the grace period of the last one ends', () => startLoop({}, '*/5 * * * * *'), 2500],
+    ['the next run starts', () => start({}, '* * * * * *'), 500],
+  ])('are not missed if %s', (_, startInstance, restartMs) => {
+    it.each(['first', 'last'])('while `jobs()` waits for its %s marks', async (slowMarks) => {
+      await goTo(-0.01);
+      const first = await startInstance();
+      await goTo(0.005);
+      fault = 'denied';
+      await passUntil(DUE, 20_000 + restartMs);
+      // `stop()` would let the whole grace period pass.
+      await Promise.all([first.app.close(), pass(100)]);
+      fault = undefined;
+      const { app } = await startInstance();
+      const isDone = world.memory.isDone.bind(world.memory);
+      const reads = jest.spyOn(world.memory, 'readLogs');
+      const marks = jest.spyOn(world.memory, 'isDone').mockImplementation(async (...args) => {
+        // The record is read again after the first marks.
+        if (slowMarks === 'first' || reads.mock.calls.length > 1) await sleep(600);
+        return isDone(...args);
+      });
+      const answer = app.get(LockManager).jobs();
+      await pass(100);
+      marks.mockRestore();
+      await pass(1000);
+      const [job] = await answer;
+      expect(new Set(job!.notDone!.map(({ result }) => result))).toEqual(new Set(['unknown']));
+    });
   });
 
   it('are unknown if the next instance has another schedule', async () => {
