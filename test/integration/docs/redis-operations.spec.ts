@@ -33,7 +33,7 @@ async function deploy(servers: RedisServer[]): Promise<LockManager> {
 
 /** Runs the command of the page that begins with this word, and returns its exit code. */
 async function runCommand(name: string, servers: RedisServer[]): Promise<number | null> {
-  const [, ...args] = new RegExp(`npx nestjs-fenced-lock (${name}[^\`;]*)`).exec(text)![1]!.split(' ');
+  const [, ...args] = new RegExp(`nestjs-fenced-lock (${name}[^\`;]*)`).exec(text)![1]!.split(' ');
   const run = await CliRun.start([name, '--quarantine', TTL, ...args], {
     REDIS_NODES: servers.map(({ url }) => url).join(),
   });
