@@ -11,7 +11,9 @@
  * Starts its own servers on free local ports. Installs the packages that package-lock.json pins, or leaves them out
  * without a network.
  */
+import { join } from 'node:path';
 import { parseArgs } from 'node:util';
+import { installFromCondaForge } from '../scripts/conda-forge.mjs';
 import { ChildProcess } from '../test/support/processes/child-process.js';
 import { startEtcd, stopEtcd } from '../test/support/servers/etcd-server.js';
 import { KubernetesServer } from '../test/support/servers/kubernetes-server.js';
@@ -91,7 +93,7 @@ if (json) console.log(JSON.stringify({ machine, smoke, tables, failed }, undefin
 async function run(scenario: Scenario): Promise<void> {
   const start = performance.now();
   try {
-    const runs: [Table, ...Table[]] = [await runInProcess(scenario)];
+    const runs = [await runInProcess(scenario)];
     while (write && scenario.isCited && runs.length < CITED_RUNS) runs.push(await runInProcess(scenario));
     const table = combineRuns(runs);
     tables[scenario.name] = table;
@@ -106,7 +108,8 @@ async function run(scenario: Scenario): Promise<void> {
 }
 
 /** Starts the servers that the scenario needs, runs it in its own process, and stops everything. */
-async function runInProcess({ name, nodes = 0, server }: Scenario): Promise<Table> {
+async function runInProcess({ name, nodes = 0, server, nodeVersion }: Scenario): Promise<Table> {
+  const execPath = nodeVersion ? join(await installFromCondaForge(`nodejs=${nodeVersion}`), 'node') : process.execPath;
   const redis = await startRedisNodes(nodes);
   let otherServer: OtherServer | undefined;
   let child: ChildProcess | undefined;
@@ -121,7 +124,7 @@ async function runInProcess({ name, nodes = 0, server }: Scenario): Promise<Tabl
       ...(otherClone === undefined ? {} : { otherClone }),
     };
     const file = new URL('./scenario-process.ts', import.meta.url);
-    child = await ChildProcess.start(file, { args: [name, JSON.stringify(settings)] });
+    child = await ChildProcess.start(file, { args: [name, JSON.stringify(settings)], execPath });
     return await child.next<Table>(undefined, SCENARIO_TIMEOUT_MS);
   } finally {
     await child?.stop();

@@ -5,8 +5,8 @@ import type { Column, Figure, Row, Table } from './table.js';
 export const CITED_RUNS = 3;
 
 /** Returns a table with the median of each figure, and with the range of the figure that its chart shows. */
-export function combineRuns(runs: readonly [Table, ...Table[]]): Table {
-  const [first] = runs;
+export function combineRuns(runs: readonly Table[]): Table {
+  const first = runs[0]!;
   if (runs.length === 1) return first;
   const main = first.chart.column;
   const columns = first.columns.flatMap((column): Column[] =>

@@ -56,9 +56,9 @@ export function writePage(): void {
 }
 
 function sectionOf(result: ShownResult): string {
-  const { scenario, table } = result;
+  const { scenario, table, run } = result;
   const chart = hasChart(result) ? `\n![${table.title}](charts/${scenario.name}.svg)\n` : '';
-  return tableText(table) + chart;
+  return `${tableText(table)}\nMeasured with version ${run.version}.\n${chart}`;
 }
 
 /** Returns the SVG charts by file name. */

@@ -8,9 +8,14 @@ export interface Scenario {
   readonly nodes?: number;
   /** A server that is not a Redis. Default: none. */
   readonly server?: 'postgres' | 'etcd' | 'zookeeper' | 'kubernetes';
+  /** The major version of Node that runs it, from conda-forge. Default: the Node of the command. */
+  readonly nodeVersion?: number;
   /** Whether `--smoke` skips it, because another scenario runs the same code. `--only` still selects it. */
   readonly skipInSmoke?: boolean;
-  /** Whether the README or the summary of the report cites it. Then `--write` repeats it, because one run can mislead. */
+  /**
+   * Whether `--write` repeats it, because the README or the summary of the report cites it, and one run can mislead. A
+   * scenario with a long warm-up repeats its runs itself.
+   */
   readonly isCited?: boolean;
   /** Loads the scenario's code with `import()`, so that reading the list of scenarios doesn't run it. */
   readonly run: (settings: ScenarioSettings) => Promise<Table>;

@@ -1,5 +1,7 @@
 import type { Scenario } from './scenario.js';
 
+const NODE_LTS = 24;
+
 /**
  * All scenarios, in the order of docs/reports/benchmarks.md. To add one:
  * 1. In scenarios/, write a function from `ScenarioSettings` to a `Table`. Use `scaleOperations` and `scaleRounds`, so
@@ -50,6 +52,21 @@ export const SCENARIOS: readonly Scenario[] = [
     run: async (settings) => (await import('./scenarios/uncontended.js')).lockNewKeysSteadily(settings),
   },
   {
+    name: 'lts-lone',
+    isCited: true,
+    nodes: 1,
+    nodeVersion: NODE_LTS,
+    run: async (settings) => (await import('./scenarios/uncontended.js')).lockOneAtATimeOnLts(settings),
+  },
+  {
+    name: 'lts-steady',
+    isCited: true,
+    nodes: 1,
+    nodeVersion: NODE_LTS,
+    skipInSmoke: true,
+    run: async (settings) => (await import('./scenarios/uncontended.js')).lockNewKeysSteadilyOnLts(settings),
+  },
+  {
     name: 'handoff',
     nodes: 1,
     run: async (settings) => (await import('./scenarios/handoff.js')).handOff(settings),
@@ -63,10 +80,15 @@ export const SCENARIOS: readonly Scenario[] = [
   },
   {
     name: 'many-keys',
-    isCited: true,
     nodes: 3,
     server: 'postgres',
     run: async (settings) => (await import('./scenarios/many-keys.js')).competeForManyKeys(settings),
+  },
+  {
+    name: 'random-arrivals',
+    nodes: 3,
+    server: 'postgres',
+    run: async (settings) => (await import('./scenarios/many-keys.js')).arriveAtRandom(settings),
   },
   {
     name: 'renewal',

@@ -26,7 +26,7 @@ export interface OpenContender {
 export interface WorkerTasks {
   /** Measures a workload on keys that no other client uses. The workload must be the same each time. */
   readonly takeSample: (client: LockClient, workload: KeyWorkload) => Promise<Sample>;
-  /** Lets callers compete for their keys again and again, for a time. */
+  /** Lets callers compete for their keys, for a time. */
   readonly competeForTime: (client: LockClient, settings: TimedCompetition) => Promise<Competition>;
 }
 
@@ -43,6 +43,8 @@ export interface TimedCompetition {
   /** The callers are spread over these keys in turn. */
   readonly keys: readonly string[];
   readonly callers: number;
+  /** This many calls arrive at random times, each for a random caller. With 0, each caller calls again and again. */
+  readonly arrivals: number;
   readonly startsAt: number;
   readonly endsAt: number;
   /** Whether callers hold the key for about 1 ms, the shortest timer. Otherwise they release it at once. */

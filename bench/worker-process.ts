@@ -1,5 +1,6 @@
 /** A process of a WorkerGroup. Opens contenders and runs tasks with them. Argument: WorkerSettings as JSON. */
 import 'reflect-metadata';
+import { randomInt } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { machineTime } from '../test/support/processes/machine-time.js';
 import { findContender } from './contenders.js';
@@ -30,28 +31,35 @@ async function takeSample(client: LockClient, workload: KeyWorkload): Promise<Sa
 }
 
 async function competeForTime(client: LockClient, settings: TimedCompetition): Promise<Competition> {
-  const { keys, callers, startsAt, endsAt, holds } = settings;
+  const { keys, callers, arrivals, startsAt, endsAt, holds } = settings;
   const grants: Grant[] = [];
   const waitsMs: number[] = [];
+  const lockOnce = async (caller: number): Promise<void> => {
+    const grant: Grant = { caller, acquiredAt: 0, releasedAt: 0 };
+    const askedAt = machineTime();
+    const call = waitsMs.length;
+    waitsMs.push(Math.max(0, endsAt - askedAt));
+    await client.lock(keys[caller % keys.length]!, async () => {
+      grant.acquiredAt = machineTime();
+      waitsMs[call] = grant.acquiredAt - askedAt;
+      grants.push(grant);
+      if (holds) await holdBriefly();
+      grant.releasedAt = machineTime();
+    });
+  };
   const runCaller = async (caller: number): Promise<void> => {
-    const key = keys[caller % keys.length]!;
-    while (machineTime() < endsAt) {
-      const grant: Grant = { caller, acquiredAt: 0, releasedAt: 0 };
-      const askedAt = machineTime();
-      const call = waitsMs.length;
-      waitsMs.push(endsAt - askedAt);
-      await client.lock(key, async () => {
-        grant.acquiredAt = machineTime();
-        waitsMs[call] = grant.acquiredAt - askedAt;
-        grants.push(grant);
-        if (holds) await holdBriefly();
-        grant.releasedAt = machineTime();
-      });
-    }
+    while (machineTime() < endsAt) await lockOnce(caller);
+  };
+  const arriveAtRandom = async (): Promise<void> => {
+    await sleepUntil(startsAt + Math.random() * (endsAt - startsAt));
+    await lockOnce(randomInt(callers));
   };
   await sleepUntil(startsAt);
-  const allCallers = Promise.all(Array.from({ length: callers }, (_, caller) => runCaller(caller)));
-  await Promise.race([sleepUntil(endsAt + 1), allCallers]);
+  const running =
+    arrivals > 0
+      ? Array.from({ length: arrivals }, arriveAtRandom)
+      : Array.from({ length: callers }, (_, caller) => runCaller(caller));
+  await Promise.race([sleepUntil(endsAt + 1), Promise.all(running)]);
   return { grants: grants.filter(({ acquiredAt }) => acquiredAt < endsAt), waitsMs };
 }
 

@@ -1,4 +1,4 @@
-/** Runs two instances of one build, and answers each `SampleOrder` with a `Sample`. Argument: BuildSettings as JSON. */
+/** Runs the instances of one build, and answers each `SampleOrder` with a `Sample`. Argument: BuildSettings as JSON. */
 import 'reflect-metadata';
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -10,7 +10,7 @@ import { redisOptions, startApplication, type Build } from '../contenders/fenced
 import { behindDelay } from '../network.js';
 import { DueJobs } from './due-jobs.js';
 import type { Sample } from './figures.js';
-import { ROUND_TRIPS_MS, WORK_MS, type Callers, type Load, type Store } from './loads.js';
+import { LOADS, ROUND_TRIPS_MS, WORK_MS, type Callers, type Load, type Store } from './loads.js';
 
 export interface BuildSettings {
   /** The URL of the main entry point. */
@@ -31,9 +31,15 @@ interface Instance {
   readonly hangingProxy: TcpProxy | undefined;
 }
 
+const INSTANCES = Math.max(...LOADS.map((load) => load.instances.length));
 /** Opens the connections for notifications, and lets Node compile the code. */
 const WARM_UP: SampleOrder = {
-  load: { name: 'warm-up', instances: [{ count: 20 }, { count: 20 }], keys: 10, options: { wait: '10s' } },
+  load: {
+    name: 'warm-up',
+    instances: Array.from({ length: INSTANCES }, () => ({ count: 20 })),
+    keys: 10,
+    options: { wait: '10s' },
+  },
   durationMs: 1000,
 };
 const HEALTH_CHECK_MS = 50;
@@ -124,7 +130,9 @@ async function untilHealthy(): Promise<void> {
 countRequests(Redis.prototype, 'sendCommand');
 countRequests(pg.Client.prototype, 'query');
 const instances: Instance[] = [];
-for (const roundTripMs of ROUND_TRIPS_MS) instances.push(await startInstance(roundTripMs));
+for (let index = 0; index < INSTANCES; index++) {
+  instances.push(await startInstance(ROUND_TRIPS_MS[index % ROUND_TRIPS_MS.length]!));
+}
 await untilHealthy();
 await runLoad(WARM_UP);
 process.on('message', (order: SampleOrder) => void takeSample(order).then((sample) => process.send!(sample)));

@@ -12,6 +12,7 @@ const THIS_BUILD = new URL('../../dist/esm/index.js', import.meta.url).href;
 const SAMPLE_MS = 2000;
 const ROUNDS = 3;
 const ANSWER_TIMEOUT_MS = 120_000;
+const WITHOUT_CHANNELS = ['--user', 'default', 'on', 'nopass', '~*', 'resetchannels', '+@all'];
 
 interface Stoppable {
   stop(): Promise<unknown>;
@@ -61,7 +62,7 @@ function select<T extends Store | Load>(all: readonly T[], names: readonly strin
 }
 
 async function startBuild(entry: string, store: Store, started: Stoppable[]): Promise<ChildProcess> {
-  const nodes = await startRedisNodes(store.nodes);
+  const nodes = await startRedisNodes(store.nodes, { args: store.deniesChannels ? WITHOUT_CHANNELS : [] });
   started.push(...nodes);
   const postgres = store.hasPostgres && (await PostgresServer.start());
   if (postgres) started.push(postgres);

@@ -1,4 +1,4 @@
-/** The round trips of the first and of the second instance. They are long, so that the CPU limits no load. */
+/** The round trips of the instances, in turn. They are long, so that the CPU limits no load. */
 export const ROUND_TRIPS_MS = [10, 12] as const;
 export const WORK_MS = 5;
 
@@ -9,10 +9,13 @@ export interface Store {
   readonly hasPostgres?: true;
   /** The last node stops answering when a sample begins, so the sample includes the time to notice that. */
   readonly hasHungNode?: true;
+  /** The user may neither subscribe nor publish, like a new user of Redis 7, so waiters poll. */
+  readonly deniesChannels?: true;
 }
 
 export const STORES: readonly Store[] = [
   { name: 'one-redis', nodes: 1 },
+  { name: 'no-channels', nodes: 1, deniesChannels: true },
   { name: 'three-nodes', nodes: 3 },
   { name: 'hung-node', nodes: 3, hasHungNode: true },
   { name: 'postgres', nodes: 0, hasPostgres: true },
@@ -45,6 +48,7 @@ export const LOADS: readonly Load[] = [
   { name: 'hot-key', instances: [{ count: 4 }, { count: 4 }], keys: 1, options: WAITING },
   { name: 'many-keys', instances: [{ count: 60 }], keys: 20, options: WAITING },
   { name: 'many-keys-two-instances', instances: [{ count: 40 }, { count: 40 }], keys: 20, options: WAITING },
+  { name: 'four-instances', instances: Array.from({ length: 4 }, () => ({ count: 8 })), keys: 8, options: WAITING },
   { name: 'busy-and-occasional', instances: [{ count: 1 }, { count: 1, pauseMs: 300 }], keys: 1, options: WAITING },
   { name: 'slots', instances: [{ count: 6 }, { count: 6 }], keys: 1, options: { ...WAITING, slots: 3 } },
   { name: 'no-wait', instances: [IMPATIENT, IMPATIENT], keys: 1, options: {} },

@@ -2,15 +2,15 @@ import type { TcpProxy } from '../../test/support/proxies/tcp-proxy.js';
 import { ON_POSTGRES, POLLING_CONTENDERS } from '../contenders.js';
 import type { Contender } from '../contenders/contender.js';
 import { behindDelay } from '../network.js';
-import { scaleContenders, type ScenarioSettings } from '../scenario.js';
-import type { Row, Table } from '../table.js';
+import { scaleContenders, scaleRounds, type ScenarioSettings } from '../scenario.js';
+import type { Column, Role, Row, Table } from '../table.js';
 import { WorkerGroup, type Competition, type Grant } from '../worker-group.js';
 import { CALLERS, compete, PROCESSES } from './handoff.js';
 
 export const ROUND_TRIP_MS = 10;
 export const DISTANT_ROUND_TRIP_MS = 12;
-const WARM_UP_MS = 1000;
 export const SAMPLE_MS = 4000;
+export const LONG_WAIT: Column = { key: 'longWaitMs', head: '99th percentile of the wait, ms', digits: 0 };
 
 export interface Setup {
   readonly name: string;
@@ -23,26 +23,35 @@ export interface Setup {
 type ToFigures = (name: string, competition: Competition, durationMs: number, processes: number) => Row['figures'];
 type Results = Required<Pick<Table, 'rows' | 'leftOut'>>;
 
-/** Lets callers compete for this number of keys, on each kind of store, with a network before the servers. */
-export async function measureBehindNetwork(
-  settings: ScenarioSettings,
-  keys: number,
-  toFigures: ToFigures,
-  furtherSetups: readonly Setup[] = [],
-): Promise<Results> {
-  const onRedis = scaleContenders(POLLING_CONTENDERS, settings);
+export interface NetworkLoad {
+  readonly keys: number;
+  /** The calls of all processes that arrive at random. Default: each caller locks its key again and again. */
+  readonly arrivalsPerSecond?: number;
+  readonly warmUpMs: (role: Role) => number;
+  /** How often each row is measured after its warm-up. Default: once. */
+  readonly runs?: number;
+  /** The contenders on Redis. Default: POLLING_CONTENDERS. */
+  readonly contenders?: readonly Contender[];
+  readonly furtherSetups?: readonly Setup[];
+  readonly toFigures: ToFigures;
+}
+
+/** Lets callers compete on each kind of store, with a network before the servers. Returns the results of each run. */
+export async function measureBehindNetwork(settings: ScenarioSettings, load: NetworkLoad): Promise<Results[]> {
+  const { contenders = POLLING_CONTENDERS, furtherSetups = [] } = load;
+  const onRedis = scaleContenders(contenders, settings);
   const setups: Setup[] = [
     { name: 'one Redis', urls: settings.urls.slice(0, 1), contenders: onRedis },
     { name: 'three nodes', urls: settings.urls, contenders: onRedis },
     { name: 'PostgreSQL', urls: [settings.serverUrl], contenders: [ON_POSTGRES] },
     ...furtherSetups,
   ];
-  const results = [];
-  for (const setup of setups) results.push(await measure(setup, settings, keys, toFigures));
-  return {
-    rows: results.flatMap(({ rows }) => rows),
-    leftOut: [...new Set(results.flatMap(({ leftOut }) => leftOut))],
-  };
+  const runsOfSetups: Results[][] = [];
+  for (const setup of setups) runsOfSetups.push(await measure(setup, settings, load));
+  return runsOfSetups[0]!.map((_, run) => ({
+    rows: runsOfSetups.flatMap((runs) => runs[run]!.rows),
+    leftOut: [...new Set(runsOfSetups.flatMap((runs) => runs[run]!.leftOut))],
+  }));
 }
 
 /** Returns the share of the process with the fewest grants, in %. */
@@ -55,10 +64,9 @@ export function smallestShareOf(grants: readonly Grant[], processes = PROCESSES)
 
 async function measure(
   { name, urls, contenders, processes = PROCESSES }: Setup,
-  { operations }: ScenarioSettings,
-  keys: number,
-  toFigures: ToFigures,
-): Promise<Results> {
+  settings: ScenarioSettings,
+  { keys, arrivalsPerSecond = 0, warmUpMs, runs, toFigures }: NetworkLoad,
+): Promise<Results[]> {
   const proxies: TcpProxy[] = [];
   const delayed = async (serverUrl: string, roundTripMs: number): Promise<string> => {
     const { url, proxy } = await behindDelay(serverUrl, roundTripMs);
@@ -71,16 +79,19 @@ async function measure(
     const distantUrls = await Promise.all(urls.map((url) => delayed(url, DISTANT_ROUND_TRIP_MS)));
     const options = { urls: nearUrls, waits: true };
     group = await WorkerGroup.start(processes, contenders, options, { ...options, urls: distantUrls });
-    const rows: Row[] = [];
+    const rowsOfRuns = Array.from({ length: runs ? scaleRounds(runs, settings) : 1 }, (): Row[] => []);
+    const sampleMs = SAMPLE_MS * settings.operations;
     for (const contender of group.contenders) {
-      // Peers poll. Compared with the time for that, the speed of their code doesn't matter.
-      if (contender.role !== 'peer') await compete(group, contender, WARM_UP_MS * operations, { keys });
-      const sampleMs = SAMPLE_MS * operations;
-      const competition = await compete(group, contender, sampleMs, { keys });
-      const figures = toFigures(contender.name, competition, sampleMs, processes);
-      rows.push({ name: `${name}: ${contender.name}`, role: contender.role, figures });
+      const { role } = contender;
+      if (warmUpMs(role) > 0) await compete(group, contender, warmUpMs(role) * settings.operations, { keys });
+      for (const rows of rowsOfRuns) {
+        const competition = await compete(group, contender, sampleMs, { keys, arrivalsPerSecond });
+        const figures = toFigures(contender.name, competition, sampleMs, processes);
+        rows.push({ name: `${name}: ${contender.name}`, role, figures });
+      }
     }
-    return { rows, leftOut: group.leftOut };
+    const { leftOut } = group;
+    return rowsOfRuns.map((rows) => ({ rows, leftOut }));
   } finally {
     await group?.stop();
     await Promise.all(proxies.map((proxy) => proxy.close()));

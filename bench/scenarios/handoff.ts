@@ -66,14 +66,15 @@ export async function compete(
   group: WorkerGroup,
   contender: OpenContender,
   durationMs: number,
-  { holds = true, keys = 1 } = {},
+  { holds = true, keys = 1, arrivalsPerSecond = 0 } = {},
 ): Promise<Competition> {
   const callersPerProcess = CALLERS / group.size;
   const startsAt = machineTime() + START_DELAY_MS;
   // New keys each time, because callers of the previous run may still wait for theirs.
   const names = Array.from({ length: keys }, (_, index) => `bench:handoff:${contender.name}:${startsAt}:${index}`);
   const settings = { keys: names, callers: callersPerProcess, startsAt, endsAt: startsAt + durationMs, holds };
-  const results = await group.run('competeForTime', contender, settings);
+  const arrivals = Math.round((arrivalsPerSecond * durationMs) / 1000 / group.size);
+  const results = await group.run('competeForTime', contender, { ...settings, arrivals });
   const grants = results
     .flatMap((result, index) =>
       result.grants.map((grant) => ({ ...grant, caller: index * callersPerProcess + grant.caller })),

@@ -4,6 +4,7 @@ import { scaleContenders, type ScenarioSettings } from '../scenario.js';
 import type { Table } from '../table.js';
 import {
   DISTANT_ROUND_TRIP_MS,
+  LONG_WAIT,
   measureBehindNetwork,
   ROUND_TRIP_MS,
   SAMPLE_MS,
@@ -11,6 +12,8 @@ import {
   type Setup,
 } from './behind-network.js';
 import { PROCESSES, summarize } from './handoff.js';
+
+const WARM_UP_MS = 1000;
 
 /** Like the scenario `handoff`, on each kind of store, with a network between the processes and the servers. */
 export async function competeBehindDelay(settings: ScenarioSettings): Promise<Table> {
@@ -24,16 +27,17 @@ export async function competeBehindDelay(settings: ScenarioSettings): Promise<Ta
       processes: 1,
     },
   ];
-  const results = await measureBehindNetwork(
-    settings,
-    1,
-    (name, { grants, waitsMs }, durationMs, processes) => ({
+  const [results] = await measureBehindNetwork(settings, {
+    keys: 1,
+    // Peers poll. With one key, that takes so long that the speed of their code doesn't matter.
+    warmUpMs: (role) => (role === 'peer' ? 0 : WARM_UP_MS),
+    toFigures: (name, { grants, waitsMs }, durationMs, processes) => ({
       perSecond: summarize(name, grants, durationMs).perSecond,
       smallestShare: smallestShareOf(grants, processes),
       longWaitMs: quantile(waitsMs, 0.99),
     }),
     furtherSetups,
-  );
+  });
   return {
     title: 'One key behind a network',
     about:
@@ -42,9 +46,9 @@ export async function competeBehindDelay(settings: ScenarioSettings): Promise<Ta
     columns: [
       { key: 'perSecond', head: 'hand-offs/s', digits: 0 },
       { key: 'smallestShare', head: 'smallest share of a process, %', digits: 0 },
-      { key: 'longWaitMs', head: '99th percentile of the wait, ms', digits: 0 },
+      LONG_WAIT,
     ],
     chart: { column: 'perSecond', better: 'higher' },
-    ...results,
+    ...results!,
   };
 }
