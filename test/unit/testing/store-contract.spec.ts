@@ -304,6 +304,27 @@ const MUTANTS: [description: string, failing: string, StoreClass][] = [
     },
   ],
   [
+    'keeps the expiry of a valid mark',
+    'markDone is forgotten after its time',
+    class extends MemoryStore {
+      override async markDone(key: string, owner: string, work: string, rememberForMs: number): Promise<boolean> {
+        return (await this.isDone(key, work)) || super.markDone(key, owner, work, rememberForMs);
+      }
+    },
+  ],
+  [
+    'does not replace an expired mark',
+    'markDone is forgotten after its time',
+    class extends MemoryStore {
+      readonly #marked = new Set<string>();
+      override async markDone(key: string, owner: string, work: string, rememberForMs: number): Promise<boolean> {
+        const hasExpired = this.#marked.has(work) && !(await this.isDone(key, work));
+        this.#marked.add(work);
+        return hasExpired || super.markDone(key, owner, work, rememberForMs);
+      }
+    },
+  ],
+  [
     'remembers done work forever',
     'markDone is forgotten after its time',
     class extends MemoryStore {
