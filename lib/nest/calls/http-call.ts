@@ -59,7 +59,10 @@ async function invokeToEnd(call: MethodCall, lock: Lock): Promise<unknown> {
 /** Closes the connection when the lock is lost or `streamTimeout` is over. Returns a function that prevents it. */
 export function limitResponse(call: MethodCall, response: HttpResponse, lock: Lock): () => void {
   const { streamTimeout: streamTimeoutMs } = call.method;
-  const removeLossListener = call.onLoss(lock, () => response.destroy());
+  const removeLossListener = call.onLoss(lock, () => {
+    // The signal also aborts if an interceptor cancels the work, and its answer must still reach the client.
+    if (lock.loss) response.destroy();
+  });
   // `streamTimeout` doesn't apply to event streams, which may stay open.
   if (isServerSentEvents(call.handler)) {
     response.markAsEndless();

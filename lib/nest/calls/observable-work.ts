@@ -88,15 +88,15 @@ export class ObservableWork implements Unsubscribable {
     else this.#cancel();
   }
 
-  /** Resolves when the lock can be released, for a client that has left. Before version 12, Nest stays subscribed then. */
+  /** Resolves when the lock can be released, for a client that has left. Older versions of Nest stay subscribed then. */
   async outlastClient(): Promise<void> {
     const ended = Promise.allSettled([this.outcome]);
     if (this.#state === 'abandoned' || this.#state === 'stopping') {
       await ended;
-    } else if (this.#hasRunningPromise) {
-      await waitAtMost(this.#runtime, LONGEST_WAIT_MS, ended);
-      if (this.#state !== 'ended') this.#warnOfLongWait();
+      return;
     }
+    await waitAtMost(this.#runtime, LONGEST_WAIT_MS, ended);
+    if (this.#state !== 'ended') this.#warnOfLongWait();
   }
 
   #onValue(value: unknown): void {
@@ -224,7 +224,7 @@ export class ObservableWork implements Unsubscribable {
   #warnOfLongWait(): void {
     logger.warn(
       `The Observable of ${this.call.instanceName} has not ended ${formatDuration(LONGEST_WAIT_MS)} after its caller had left, so its lock is released. ` +
-        'A promise behind it would now run without the lock, so make a method async if it writes. If it only waits for events, give its source a teardown, for example with `finalize`.',
+        'A promise behind it would now run without the lock, so make a method async if it writes. If it only reads, add `finalize` directly after its promise or iterator, so that a caller that unsubscribes frees the key at once.',
     );
   }
 

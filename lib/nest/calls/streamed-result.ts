@@ -4,6 +4,7 @@ import { afterPromises } from '../../common/runtime.js';
 import { leaveUndone } from '../../locks/holding/held-lock.js';
 import type { Lock } from '../../locks/lock.js';
 import { isServerSentEvents } from '../internals/handler-metadata.js';
+import { roleOf } from '../method-role.js';
 import type { MethodCall } from './method-call.js';
 import { ObservableWork } from './observable-work.js';
 
@@ -38,6 +39,8 @@ export class StreamedResult {
     } else {
       // If the client had left before the handler returned, Nest has yet to subscribe.
       await new Promise<void>(afterPromises);
+      // Newer versions never do, but a promise can be running. A decorator around the handler may still subscribe.
+      if (!this.#work && !roleOf(this.call.method).isWrapped) this.value.subscribe().unsubscribe();
       await this.#work?.outlastClient();
     }
   }

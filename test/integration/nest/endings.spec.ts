@@ -1,8 +1,8 @@
-import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { LockManager } from 'nestjs-fenced-lock';
 import { Readable } from 'node:stream';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { from, startWith } from 'rxjs';
+import { from, startWith, Subject } from 'rxjs';
 import { deferred } from './deferred.js';
 import { startApplication, type Caller, type EndingsApplication, type Handler } from './endings-application.js';
 
@@ -215,4 +215,42 @@ describe.each<Caller>([...REQUESTS, 'SSE'])('A locked handler for %s', (caller) 
       });
     },
   );
+});
+
+describe.each(HTTP)('An async route on %s that resolves with an Observable', (caller) => {
+  let application: EndingsApplication;
+  afterEach(() => application.app.close());
+
+  async function start(createResult: () => unknown) {
+    const begun = deferred();
+    const body = async () => {
+      begun.resolve();
+      return createResult();
+    };
+    application = await startApplication(caller, [{ name: 'pay', form: 'async', hasOnce: false, body }]);
+    return { begun: begun.promise, locks: application.app.get(LockManager) };
+  }
+
+  it('lets an interceptor answer after it has cancelled the work', async () => {
+    const { begun } = await start(() => new Subject());
+    const response = fetch(`${await application.app.getUrl()}/pay`, { headers: { connection: 'close' } });
+    await begun;
+    await letServerReact();
+    application.timeOut();
+    expect((await response).status).toBe(408);
+  });
+
+  it('keeps its key for a promise that starts after its client has left', async () => {
+    const [read, write] = [deferred(), deferred()];
+    const { begun, locks } = await start(() => read.promise.then(() => from(write.promise)));
+    const disconnect = application.call('pay');
+    await begun;
+    await disconnect();
+    read.resolve();
+    await letServerReact();
+    expect(await locks.isLocked('pay')).toBe(true);
+    write.resolve();
+    await letServerReact();
+    expect(await locks.isLocked('pay')).toBe(false);
+  });
 });

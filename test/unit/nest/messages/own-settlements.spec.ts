@@ -2,6 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { Controller, UseInterceptors, type NestInterceptor } from '@nestjs/common';
 import { Ctx, EventPattern, type RmqContext } from '@nestjs/microservices';
 import { LockManager, WithLock } from 'nestjs-fenced-lock';
+import { AsyncResource } from 'node:async_hooks';
 import { defer, Observable, tap } from 'rxjs';
 import { deferred } from '../../../integration/nest/deferred.js';
 import { startConsumer } from './rabbitmq-server.js';
@@ -49,6 +50,7 @@ describe.each(['async', 'observable'])('A handler for RabbitMQ with `once` (%s)'
     ['nack', nack],
     ['reject', (channel, message) => channel.reject(message, false)],
     ['nackAll', nackAll],
+    ['a callback that has another async context', AsyncResource.bind(nack)],
     ['a copy of the message', (channel, message) => channel.nack({ ...message })],
     ['a batch up to a later message', (channel) => channel.nack(OTHER_MESSAGE, true)],
   ])('leaves no marker if it gives its message back with %s', async (_, giveBack) => {
@@ -60,6 +62,7 @@ describe.each(['async', 'observable'])('A handler for RabbitMQ with `once` (%s)'
     ['gives another message back', [(channel) => channel.nack(OTHER_MESSAGE), ack]],
     ['gives all other messages back', [ack, nackAll]],
     ['acknowledges its message on a closed channel', [disconnect, ack]],
+    ['acknowledges its message on a closed channel in a callback', [disconnect, AsyncResource.bind(ack)]],
     ['acknowledges all messages on a closed channel', [disconnect, (channel) => channel.ackAll()]],
   ])('leaves its marker if it %s', async (_, steps) => {
     expect(await isDoneAfter(steps)).toBe(true);
