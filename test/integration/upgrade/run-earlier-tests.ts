@@ -6,7 +6,7 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { findRelease, RELEASE_NAMES, RELEASES } from '../test/support/releases.js';
+import { findRelease, RELEASE_NAMES, RELEASES } from '../../support/releases.js';
 
 const TESTS = ['test/integration/nest', 'test/integration/libraries'];
 /** The tests run examples of the manual, so they need the pages of their release, and the helpers that read them. */
@@ -21,8 +21,7 @@ if (release === undefined) {
 }
 
 const clone = mkdtempSync(join(tmpdir(), 'earlier-tests-'));
-/** @type {{ cwd: string, stdio: 'inherit' }} */
-const inClone = { cwd: clone, stdio: 'inherit' };
+const inClone = { cwd: clone, stdio: 'inherit' } as const;
 try {
   execFileSync('git', ['clone', '--quiet', process.cwd(), '.'], inClone);
   execFileSync('npm', ['ci', '--prefer-offline', '--no-audit', '--no-fund', '--loglevel=error'], inClone);
@@ -38,9 +37,9 @@ try {
 
 /**
  * Up to 0.9.0, the helpers had no subfolders.
- * @param {string} support the folder of the helpers
+ * @param support the folder of the helpers
  */
-function addFormerHelperPaths(support) {
+function addFormerHelperPaths(support: string): void {
   for (const folder of HELPER_FOLDERS) {
     for (const file of readdirSync(join(support, folder))) {
       const formerPath = join(support, file);
