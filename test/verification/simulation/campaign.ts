@@ -3,7 +3,15 @@ export interface RunResult {
   readonly grants: number;
   /** Each broken guarantee, in words. */
   readonly violations: readonly string[];
+  /** Reports that are late or false. Only stories have them. */
+  readonly wrongReports?: readonly string[];
 }
+
+/** A scenario with a planted fault. */
+export type Mutated<S> = S & {
+  /** The rule that it must break. Only findings that contain this text count. */
+  readonly breaks: string;
+};
 
 export type Trace = (event: string) => void;
 

@@ -27,7 +27,7 @@
  */
 // This must come before the first import of the package.
 import './stories/global-clock.js';
-import type { Simulate } from './campaign.js';
+import type { Mutated, RunResult, Simulate } from './campaign.js';
 import * as failover from './failover/scenarios.js';
 import { simulate as simulateFailover } from './failover/simulation.js';
 import * as manager from './manager/scenarios.js';
@@ -44,20 +44,42 @@ export interface Entry {
   /** The number of seeds in the tests. 0 for a mutation that needs too many. */
   readonly runs: number | undefined;
   readonly simulate: Simulate;
+  /** For a mutation: returns all findings of a seed without it. */
+  readonly control?: (seed: number) => Promise<string[]>;
+}
+
+interface Scenarios<S> {
+  readonly SCENARIOS: readonly S[];
+  readonly MUTATIONS: readonly Mutated<S>[];
+  readonly withoutMutation: (mutation: S) => S;
 }
 
 function entries<S extends { readonly name: string; readonly runs?: number }>(
   name: string,
   simulate: (seed: number, scenario: S, ...trace: [Parameters<Simulate>[1]]) => ReturnType<Simulate>,
-  { SCENARIOS, MUTATIONS }: { readonly SCENARIOS: readonly S[]; readonly MUTATIONS: readonly S[] },
+  { SCENARIOS, MUTATIONS, withoutMutation }: Scenarios<S>,
 ): Entry[] {
-  return [...SCENARIOS, ...MUTATIONS].map((scenario) => ({
+  const toEntry = (scenario: S): Entry => ({
     campaign: name,
     scenario: scenario.name,
-    isMutation: MUTATIONS.includes(scenario),
+    isMutation: false,
     runs: scenario.runs,
     simulate: (seed, trace) => simulate(seed, scenario, trace),
-  }));
+  });
+  const toMutationEntry = (mutation: Mutated<S>): Entry => ({
+    ...toEntry(mutation),
+    isMutation: true,
+    simulate: async (seed, trace) => {
+      const result = await simulate(seed, mutation, trace);
+      return { ...result, violations: findingsOf(result).filter((finding) => finding.includes(mutation.breaks)) };
+    },
+    control: async (seed) => findingsOf(await simulate(seed, withoutMutation(mutation), undefined)),
+  });
+  return [...SCENARIOS.map(toEntry), ...MUTATIONS.map(toMutationEntry)];
+}
+
+function findingsOf({ violations, wrongReports = [] }: RunResult): string[] {
+  return [...violations, ...wrongReports];
 }
 
 /** All scenarios and mutations. */

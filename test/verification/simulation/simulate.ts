@@ -3,7 +3,7 @@
  * `--scenario <part of its name>` selects scenarios, and `--without-mutations` only the correct ones. `--trace` prints everything that happens in the run with the seed.
  * `--seeds 200` gives each scenario exactly that many seeds. With `--runs`, stories get a tenth.
  * `--mutations` prints a table with the number of seeds until each mutation is detected. `--runs` is then the highest number of seeds.
- * `--write` updates the table of the campaigns in docs/reports/simulation.md. Mutations are not counted there.
+ * `--write` updates the tables in docs/reports/simulation.md, and with `--scenario stories` only that of the stories. Mutations are not counted there.
  * `--compare <version or commit>` plays stories on that build and on the working tree, or on `--commit <version or commit>`.
  * The exit code is 1 if they differ.
  * `--commit <commit>` alone counts the stories in which that commit breaks each rule. `--commit .` is the working tree. `--shrink` prints the fewest steps of a seed that break its first rule.
@@ -17,6 +17,8 @@ import { campaign, explainFailure } from './campaign.js';
 import type { Entry } from './entries.js';
 import { compare } from './stories/builds/compare.js';
 import { judgeBuild } from './stories/builds/judge-build.js';
+import { describeStories, listFindings } from './stories/counts.js';
+import type { StoryResult } from './stories/simulation.js';
 
 // Runs create thousands of errors for refused locks. Their stack traces are not used, and would take time.
 Error.stackTraceLimit = 0;
@@ -45,6 +47,8 @@ if (values.write && (values.trace || values.mutations || values.compare || value
 }
 /** The number of runs, and of those with a violation, by campaign. */
 const totals = new Map<string, { runs: number; failed: number }>();
+/** The stories have their own table, by scenario. */
+const stories = new Map<string, readonly StoryResult[]>();
 
 async function printTrace({ scenario, simulate }: Entry): Promise<boolean> {
   console.log(scenario);
@@ -59,7 +63,9 @@ async function check({ campaign: name, scenario, isMutation, runs: usualRuns, si
   const share = Math.ceil(Number(values.runs ?? 2000) / (COSTS[name] ?? 1));
   const result = await campaign(simulate, seed, Number(values.seeds ?? share));
   const { runs, grants, failed } = result;
-  if (!isMutation) {
+  if (!isMutation && name === 'stories') {
+    stories.set(scenario, runs as readonly StoryResult[]);
+  } else if (!isMutation) {
     const total = totals.get(name) ?? { runs: 0, failed: 0 };
     totals.set(name, { runs: total.runs + runs.length, failed: total.failed + failed.length });
   }
@@ -67,6 +73,7 @@ async function check({ campaign: name, scenario, isMutation, runs: usualRuns, si
   console.log(
     `${scenario}: ${runs.length} runs, ${grants} grants, ${failed.length} failed; ${perMinute} runs a minute`,
   );
+  for (const line of listFindings(stories.get(scenario) ?? [])) console.log(line);
   if (isMutation === failed.length > 0) return true;
   console.log(
     isMutation
@@ -84,13 +91,16 @@ function kindOf(violation: string): string {
     .replace(/\d+(\.\d+)?/g, '…');
 }
 
-/** Prints one row of the table. Returns whether a run detected the mutation. */
-async function detect({ campaign: name, scenario, simulate }: Entry): Promise<boolean> {
+/** Prints one row of the table. Returns whether a run detected the mutation, and passes without it. */
+async function detect({ campaign: name, scenario, simulate, control }: Entry): Promise<boolean> {
   const maxRuns = Number(values.runs ?? 10_000);
   const [first] = (await campaign(simulate, seed, maxRuns, 1)).failed;
   const [seeds, violation] = first ? [first.seed - seed + 1, first.violations[0]!] : [`none in ${maxRuns}`, ''];
   console.log(`| ${name} | ${scenario} | ${seeds} | ${kindOf(violation)} |`);
-  return first !== undefined;
+  if (!first) return false;
+  const [finding] = await control!(first.seed);
+  if (finding) console.log(`Seed ${first.seed} also fails without the mutation: ${finding}`);
+  return finding === undefined;
 }
 
 async function simulateEntries(): Promise<boolean> {
@@ -120,7 +130,12 @@ function run(): Promise<boolean> {
 
 const measurement = values.write ? beginMeasurement('simulate') : undefined;
 process.exitCode = (await run()) ? 0 : 1;
-if (measurement) {
+if (stories.size > 0) {
+  const table = describeStories(stories);
+  console.log(`\n${table}`);
+  if (measurement) writeSection('simulation', 'stories', `From \`${measurement.command}\`:\n\n${table}`, [measurement]);
+}
+if (measurement && totals.size > 0) {
   const rows = [...totals].map(([name, { runs, failed }]) => [`\`${name}\``, runs, failed]);
   const table = markdownTable(['campaign', 'runs', 'runs with a violation'], rows);
   writeSection('simulation', 'campaigns', `From \`${measurement.command}\`:\n\n${table}`, [measurement]);

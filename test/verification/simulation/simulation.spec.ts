@@ -34,7 +34,9 @@ function testCampaign({ scenarios, minGrantsPerRun, checkCoverage }: Campaign): 
     ({ runs }) => runs > 0 && (IS_THOROUGH || runs <= MOST_QUICK_MUTATION_RUNS),
   );
   it.each(mutations)('detects the mutation: $name', async ({ name, runs }) => {
-    expect((await call('run', name, 1, runs, 1)).failed).not.toEqual([]);
+    const { failed } = await call('run', name, 1, runs, 1);
+    expect(failed).not.toEqual([]);
+    expect(await call('control', name, failed[0]!.seed)).toEqual([]);
   });
 }
 

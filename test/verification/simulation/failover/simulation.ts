@@ -351,7 +351,7 @@ class Simulation {
 }
 
 export async function simulate(seed: number, scenario: Scenario, trace?: Trace): Promise<FailoverRunResult> {
-  const { FailoverLeaseClass, detectedAs = '' } = scenario;
+  const { FailoverLeaseClass } = scenario;
   const loaded = await Promise.all(scenario.versions.map(loadVersion));
   const versions = loaded.map((version) => ({
     ...version,
@@ -359,7 +359,6 @@ export async function simulate(seed: number, scenario: Scenario, trace?: Trace):
   }));
   const simulation = new Simulation(seed, scenario, versions, trace);
   await simulation.run();
-  const { grants, returns, postgres } = simulation;
-  const violations = simulation.violations.filter((violation) => violation.startsWith(detectedAs));
+  const { grants, returns, postgres, violations } = simulation;
   return { seed, grants: grants.grantCount, violations, movedLocks: postgres.movedLocks, returns };
 }

@@ -4,6 +4,7 @@ import type { Runtime } from '../../../../lib/common/runtime.js';
 import { Lock } from '../../../../lib/locks/lock.js';
 import type { TransferOptions } from '../../../../lib/locks/lock.options.js';
 import type { LockNode, ReplyHandler } from '../../../../lib/stores/redis/node/lock-node.js';
+import type { Mutated } from '../campaign.js';
 import type { SimulatedProcess } from '../simulated-process.js';
 import type { ModelNode } from '../tokens/model-node.js';
 import {
@@ -223,54 +224,125 @@ function withUnconfirmedMarks(connection: NodeConnection): LockNode {
 }
 
 /** The code with one rule missing. Some runs must violate an invariant, or the simulation is useless. */
-export const MUTATIONS: readonly Scenario[] = [
+export const MUTATIONS: readonly Mutated<Scenario>[] = [
   {
     name: 'manager, INCR on each node and the maximum at the client',
+    breaks: 'did not rise',
     nodes: 3,
     runs: 400,
     dataLoss: false,
     Node: UnwrittenTokenNode,
   },
-  { name: 'manager, renewal that creates the lock again', runs: 0, Node: RecreatingRenewalNode },
+  {
+    name: 'manager, renewal that creates the lock again',
+    breaks: 'renewed although',
+    runs: 0,
+    Node: RecreatingRenewalNode,
+  },
   {
     name: 'manager, lease calculated from the reply',
+    breaks: 'renewed although',
     runs: 200,
     useLock: (lock, ttlMs, process) => new LeaseFromReply(lock, ttlMs, process),
   },
-  { name: 'manager without quarantine', runs: 200, quarantine: false },
-  { name: 'manager, release without owner check', runs: 100, Node: UncheckedReleaseNode },
-  { name: 'manager with late timers', runs: 100, runtime: withLateTimers },
-  { name: 'manager with lost timers', runs: 100, runtime: withLostTimers },
-  { name: 'manager, minHold that never ends', runs: 100, Node: EndlessMinHoldNode },
+  { name: 'manager without quarantine', breaks: 'two holders', runs: 200, quarantine: false },
+  { name: 'manager, release without owner check', breaks: 'two holders', runs: 100, Node: UncheckedReleaseNode },
+  { name: 'manager with late timers', breaks: 'took too long', runs: 100, runtime: withLateTimers },
+  { name: 'manager with lost timers', breaks: 'did not end', runs: 100, runtime: withLostTimers },
+  { name: 'manager, minHold that never ends', breaks: 'is still locked', runs: 100, Node: EndlessMinHoldNode },
   {
     name: 'manager, a promise between the lease check and the work',
+    breaks: 'with a stale lease',
     runs: 100,
     computes: true,
     yieldsBeforeWork: true,
   },
-  { name: 'manager with leaked listeners', runs: 100, connection: withLeakedListeners },
-  { name: 'manager with once, mark written at the grant', runs: 100, once: true, marksWork: 'at the grant' },
-  { name: 'manager with once, mark left by failed work', runs: 100, once: true, marksWork: 'after a failure' },
+  { name: 'manager with leaked listeners', breaks: 'listeners left', runs: 100, connection: withLeakedListeners },
+  {
+    name: 'manager with once, mark written at the grant',
+    breaks: 'was never completed',
+    runs: 100,
+    once: true,
+    marksWork: 'at the grant',
+  },
+  {
+    name: 'manager with once, mark left by failed work',
+    breaks: 'was never completed',
+    runs: 100,
+    once: true,
+    marksWork: 'after a failure',
+  },
   {
     name: 'manager with once, mark confirmed by a minority',
+    breaks: 'completed work was granted again',
     nodes: 3,
     runs: 1000,
     once: true,
     dataLoss: false,
     connection: withUnconfirmedMarks,
   },
-  { name: 'manager with slots, release without owner check', runs: 100, slots: true, Node: UncheckedReleaseNode },
-  { name: 'manager with slots, without quarantine', runs: 400, slots: true, quarantine: false },
+  {
+    name: 'manager with slots, release without owner check',
+    breaks: 'more holders',
+    runs: 100,
+    slots: true,
+    Node: UncheckedReleaseNode,
+  },
+  { name: 'manager with slots, without quarantine', breaks: 'two holders', runs: 400, slots: true, quarantine: false },
   {
     name: 'manager with slots, lease calculated from the reply',
+    breaks: 'renewed although',
     runs: 200,
     slots: true,
     useLock: (lock, ttlMs, process) => new LeaseFromReply(lock, ttlMs, process),
   },
-  { name: 'manager with readers, without quarantine', runs: 400, shared: true, quarantine: false },
-  { name: 'manager with readers, key free with the newest reader', runs: 400, shared: true, Node: NewestReaderNode },
-  { name: 'manager with readers, key free after one release', runs: 100, shared: true, Node: FirstReleaseNode },
-  { name: 'manager with transfers, without owner check', runs: 100, transfers: true, Node: UncheckedTransferNode },
-  { name: 'manager with a leader, without quarantine', runs: 400, leader: true, quarantine: false },
-  { name: 'manager with a leader, release without owner check', runs: 400, leader: true, Node: UncheckedReleaseNode },
+  {
+    name: 'manager with readers, without quarantine',
+    breaks: 'two holders',
+    runs: 400,
+    shared: true,
+    quarantine: false,
+  },
+  {
+    name: 'manager with readers, key free with the newest reader',
+    breaks: 'two holders',
+    runs: 400,
+    shared: true,
+    Node: NewestReaderNode,
+  },
+  {
+    name: 'manager with readers, key free after one release',
+    breaks: 'two holders',
+    runs: 100,
+    shared: true,
+    Node: FirstReleaseNode,
+  },
+  {
+    name: 'manager with transfers, without owner check',
+    breaks: 'two holders',
+    runs: 100,
+    transfers: true,
+    Node: UncheckedTransferNode,
+  },
+  {
+    name: 'manager with a leader, without quarantine',
+    breaks: 'two leaders',
+    runs: 400,
+    leader: true,
+    quarantine: false,
+  },
+  {
+    name: 'manager with a leader, release without owner check',
+    breaks: 'two leaders',
+    runs: 400,
+    leader: true,
+    Node: UncheckedReleaseNode,
+  },
 ];
+
+export function withoutMutation(mutation: Scenario): Scenario {
+  const control = { ...mutation };
+  const faults = ['Node', 'quarantine', 'useLock', 'runtime', 'connection', 'yieldsBeforeWork', 'marksWork'] as const;
+  for (const fault of faults) delete control[fault];
+  return control;
+}

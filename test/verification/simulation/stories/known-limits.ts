@@ -122,7 +122,8 @@ export const KNOWN_LIMITS: readonly KnownLimit[] = [
     applies: (time, { outages }, facts) => {
       const isInPartialHistory = ({ from, life }: Run): boolean =>
         outages.some((outage) => outage.style === 'partial' && isDuring(outage, life.from) && isDuring(outage, from));
-      return facts.isPaused(time) && facts.runsFor(time).every(isInPartialHistory);
+      const runs = facts.runsFor(time);
+      return facts.isPaused(time) && runs.length > 0 && runs.every(isInPartialHistory);
     },
   },
   {
@@ -141,7 +142,14 @@ export const KNOWN_LIMITS: readonly KnownLimit[] = [
     rules: REPORTS_OF_A_COMPLETED_RUN,
     example: { scenario: 'history fails', seed: 35 },
     applies: (time, seen, facts) =>
-      facts.runsFor(time).some((run) => (findHistoryFailure(seen, run.until, run.life.until)?.from ?? 0) >= run.from),
+      facts
+        .runsFor(time)
+        .some(
+          (run) =>
+            run.result === 'done' &&
+            (findHistoryFailure(seen, run.until, run.life.until)?.from ?? 0) >= run.from &&
+            findFirstMistake(run, seen, facts) >= findMarkExpiry(run),
+        ),
   },
   {
     name: 'unrecorded runs look missed if no instance looks before the last of their marks has expired',
@@ -156,7 +164,7 @@ export const KNOWN_LIMITS: readonly KnownLimit[] = [
           .filter((run) => run.life.schedule === life.schedule || run.life.until > (failure?.until ?? 0))
           .findLast((run) => failure && isDuring(failure, run.until) && run.result === 'done');
         if (!failure || !lastRun) return false;
-        const expiresAt = lastRun.until + Math.min(Math.max(2 * life.schedule.everyMs, HOUR), DAY);
+        const expiresAt = findMarkExpiry({ until: lastRun.until, life });
         // An instance that can't read the history asks for no marks.
         const from = Math.max(lastRun.life.until, failure.style === 'no history' ? failure.until : 0);
         const lookAt = Math.min(
@@ -176,6 +184,19 @@ export const KNOWN_LIMITS: readonly KnownLimit[] = [
     },
   },
 ];
+
+function findMarkExpiry({ until, life }: Pick<Run, 'until' | 'life'>): number {
+  return until + Math.min(Math.max(2 * life.schedule.everyMs, HOUR), DAY);
+}
+
+/** Returns when a completed run first starts again, or is listed as not done while the store works. */
+function findFirstMistake({ time, until }: Run, { lists }: Observations, facts: Facts): number {
+  const repeats = facts.runsFor(time).filter(({ from }) => from > until);
+  const wrongLists = lists
+    .filter(({ at }) => at > until && !facts.hasFault(at - PATIENCE_MS, at))
+    .filter(({ ranges }) => ranges.some((range) => range.result !== 'unknown' && includesTime(range, time)));
+  return Math.min(...repeats.map(({ from }) => from), ...wrongLists.map(({ at }) => at));
+}
 
 /** Returns the failure of only the history that lasts from the end of a run until about the given moment. */
 function findHistoryFailure({ outages }: Observations, endedAt: number, until: number): Outage | undefined {

@@ -27,13 +27,19 @@ const IN_FLIGHT_MS = 1500;
 /** The default of `catchUp`. */
 const ATTEMPTS = 3;
 
+const MISSING_REPORTS = [
+  'the check passes after an incomplete run',
+  'the check passes in a downtime',
+  'the list lacks an open time',
+];
+
 export function judge(seen: Observations): Verdict {
   return seen.isLoop ? judgeLoop(seen) : judgeMethod(seen);
 }
 
 /**
  * The calls for each tenant follow the rules for the runs of a method. But a report is about all tenants, so it can be
- * true although one of them is completed.
+ * true although one of them is completed. A report is missing as soon as one tenant needs it.
  */
 function judgeLoop(seen: Observations): Verdict {
   const runs = seen.runs.map((run) => {
@@ -41,24 +47,27 @@ function judgeLoop(seen: Observations): Verdict {
     return { ...run, call: { ...run.call!, firstLoopFrom: first.call!.loopFrom } };
   });
   const verdicts = TENANTS.map((tenant) =>
-    judgeMethod({ ...seen, runs: runs.filter((run) => run.call.tenant === tenant) }),
+    judgeMethod({ ...seen, runs: runs.filter((run) => run.call.tenant === tenant) }, runs),
   );
   const inAny = (group: keyof Verdict): string[] => [...new Set(verdicts.flatMap((verdict) => verdict[group]))];
   return {
     repeats: inAny('repeats'),
     losses: inAny('losses'),
     wrongStarts: inAny('wrongStarts'),
-    wrongReports: inAny('wrongReports').filter((each) =>
-      verdicts.every(({ wrongReports }) => wrongReports.includes(each)),
+    wrongReports: inAny('wrongReports').filter(
+      (each) =>
+        MISSING_REPORTS.some((rule) => each.startsWith(rule)) ||
+        verdicts.every(({ wrongReports }) => wrongReports.includes(each)),
     ),
   };
 }
 
-function judgeMethod(seen: Observations): Verdict {
+/** @param allRuns for a loop, the calls of all tenants, because its run has not ended while one of them goes on */
+function judgeMethod(seen: Observations, allRuns: readonly Run[] = seen.runs): Verdict {
   const facts = new Facts(seen);
   const reports = [...seen.warnings.flatMap(readWarning), ...seen.checks.flatMap(readCheck)];
   const wrongReports = [
-    ...seen.checks.flatMap((check) => judgeCheck(check, seen, facts)),
+    ...seen.checks.flatMap((check) => judgeCheck(check, seen, facts, allRuns)),
     ...reports.flatMap((report) => judgeReport(report, seen, facts)),
     ...seen.lists.flatMap((list) => judgeList(list, seen, facts)),
     ...seen.lists.flatMap((list) => judgeMissedTimes(list, seen, facts)),
@@ -209,7 +218,7 @@ function isListedOverlap(time: number, { lives, lists, end }: Observations): boo
 }
 
 /** The check fails when a person is needed, and only then. */
-function judgeCheck(check: Check, seen: Observations, facts: Facts): string[] {
+function judgeCheck(check: Check, seen: Observations, facts: Facts, allRuns: readonly Run[]): string[] {
   const { at, fails, hasInstances, isOverdue, isHanging } = check;
   const isRecent = (moment: number): boolean => at - PATIENCE_MS <= moment && moment <= at;
   const isCalm =
@@ -217,7 +226,7 @@ function judgeCheck(check: Check, seen: Observations, facts: Facts): string[] {
     !facts.hasFault(at - PATIENCE_MS, at) &&
     !facts.deployedAt(at).some(({ isDisabled }) => isDisabled) &&
     !seen.lives.some(({ from, until }) => isRecent(from) || isRecent(until)) &&
-    !seen.runs.some(({ from, until }) => from <= at && until >= at - PATIENCE_MS) &&
+    !allRuns.some(({ from, until }) => from <= at && until >= at - PATIENCE_MS) &&
     ![...seen.requests, ...seen.ranges].some((request) => isRecent(request.at));
   const isFine = (time: number): boolean =>
     facts.isDone(time, time + PATIENCE_MS) || (!facts.owed.includes(time) && facts.hasInstances(time));

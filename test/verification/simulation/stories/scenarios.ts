@@ -1,3 +1,4 @@
+import type { Mutated } from '../campaign.js';
 import type { StoreMutation } from './store-mutations.js';
 
 export interface Scenario {
@@ -50,19 +51,94 @@ export const SCENARIOS: readonly Scenario[] = [
   { name: 'stories of a loop that gets a part of its history', isLoop: true, ...PARTIAL },
 ];
 
-/** The tests begin each mutation with its `seed`, which shows it. */
-export const MUTATIONS: readonly (Scenario & { readonly seed: number })[] = [
-  { name: 'stories, nobody reads the log', mutation: 'no log', seed: 28 },
-  { name: 'stories, the instances share no store', mutation: 'separate stores', seed: 28 },
-  { name: 'stories, the operator leaves out --if-incomplete', hasFaults: true, mutation: 'no condition', seed: 28 },
-  { name: 'stories, attempts are not counted', ...RESTARTS, mutation: 'uncounted attempts', seed: 8 },
-  { name: 'stories, each schedule is in charge', ...RESTARTS, mutation: 'no schedule in charge', seed: 281 },
-  { name: 'stories, a crashed run counts as running', ...RESTARTS, mutation: 'each key is locked', seed: 1 },
-  { name: 'stories, `catchUp` does not wait for the startup', ...RESTARTS, mutation: 'hidden startup', seed: 55 },
-  { name: 'stories, the ledger is not stored', ...RESTARTS, mutation: 'no ledger', seed: 180 },
-  { name: 'stories, a second registration looks like the only one', ...PARTIAL, mutation: 'no knownSince', seed: 15 },
-  { name: 'stories, a retry looks like a scheduled run', ...RESTARTS, mutation: 'no nextTime', seed: 354 },
-  { name: 'stories of a loop, errors between calls are hidden', ...LOOP, mutation: 'hidden loop error', seed: 3 },
-  { name: 'stories of a loop, a promised start does not come', ...LOOP, mutation: 'ignored repeat', seed: 115 },
-  { name: 'stories of a loop, the start of a call is not stored', ...LOOP, mutation: 'no start mark', seed: 1107 },
+/** The tests play the `seed` of each one, with and without the mutation. `npm run simulate -- --mutations` finds a new one. */
+export const MUTATIONS: readonly (Mutated<Scenario> & { readonly seed: number })[] = [
+  { name: 'stories, nobody reads the log', breaks: 'a time is lost without a report', mutation: 'no log', seed: 28 },
+  {
+    name: 'stories, the instances share no store',
+    breaks: 'a completed time starts again',
+    mutation: 'separate stores',
+    seed: 8,
+  },
+  {
+    name: 'stories, the operator leaves out --if-incomplete',
+    breaks: 'advice repeats a completed time',
+    hasFaults: true,
+    mutation: 'no condition',
+    seed: 34,
+  },
+  {
+    name: 'stories, attempts are not counted',
+    breaks: '`catchUp` exceeds its attempts',
+    ...RESTARTS,
+    mutation: 'uncounted attempts',
+    seed: 8,
+  },
+  {
+    name: 'stories, each schedule is in charge',
+    breaks: 'catchUp repeats the period of another schedule',
+    ...RESTARTS,
+    mutation: 'no schedule in charge',
+    seed: 281,
+  },
+  {
+    name: 'stories, a crashed run counts as running',
+    breaks: 'a time is lost without a report',
+    ...RESTARTS,
+    mutation: 'each key is locked',
+    seed: 1,
+  },
+  {
+    name: 'stories, `catchUp` does not wait for the startup',
+    breaks: 'a run is repeated during the startup',
+    ...RESTARTS,
+    mutation: 'hidden startup',
+    seed: 55,
+  },
+  {
+    name: 'stories, the ledger is not stored',
+    breaks: 'does not list an open time',
+    ...RESTARTS,
+    mutation: 'no ledger',
+    seed: 180,
+  },
+  {
+    name: 'stories, a second registration looks like the only one',
+    breaks: 'a time is lost without a report',
+    ...PARTIAL,
+    mutation: 'no knownSince',
+    seed: 15,
+  },
+  {
+    name: 'stories, a retry looks like a scheduled run',
+    breaks: '`missed` lacks a time without a run',
+    ...RESTARTS,
+    mutation: 'no nextTime',
+    seed: 354,
+  },
+  {
+    name: 'stories of a loop, errors between calls are hidden',
+    breaks: 'a time is lost without a report',
+    ...LOOP,
+    mutation: 'hidden loop error',
+    seed: 3,
+  },
+  {
+    name: 'stories of a loop, a promised start does not come',
+    breaks: 'a promised run never starts',
+    ...LOOP,
+    mutation: 'ignored repeat',
+    seed: 115,
+  },
+  {
+    name: 'stories of a loop, the start of a call is not stored',
+    breaks: 'a time starts twice without catchUp',
+    ...LOOP,
+    mutation: 'no start mark',
+    seed: 1107,
+  },
 ];
+
+export function withoutMutation({ mutation: _, ...control }: Scenario): Scenario {
+  return control;
+}

@@ -11,6 +11,10 @@ import { tell } from './tell.js';
 /** Its violations and wrong reports leave out those of a known limit. */
 export interface StoryResult extends RunResult {
   readonly wrongReports: readonly string[];
+  /** The violations under a known limit. */
+  readonly toleratedViolations: readonly string[];
+  /** The wrong reports under a known limit. */
+  readonly toleratedReports: readonly string[];
   /** The names of the known limits that the story shows. */
   readonly limits: readonly string[];
 }
@@ -19,14 +23,15 @@ export async function simulate(seed: number, scenario: Scenario, trace?: Trace):
   const seen = await play({ ...api, ...runtime }, seed, scenario);
   const verdict = judge(seen);
   if (trace) for (const line of [...tell(generateStory(seed, scenario), seen), ...verdict.wrongReports]) trace(line);
-  // The correct scenarios have no wrong report either, so one of them reveals a mutation.
-  const violations = [...listViolations(verdict), ...(scenario.mutation ? verdict.wrongReports : [])];
+  const violations = listViolations(verdict);
   const isNew = (finding: string): boolean => !findKnownLimit(finding, seen);
   return {
     seed,
     grants: seen.runs.length,
     violations: violations.filter(isNew),
     wrongReports: verdict.wrongReports.filter(isNew),
+    toleratedViolations: violations.filter((finding) => !isNew(finding)),
+    toleratedReports: verdict.wrongReports.filter((finding) => !isNew(finding)),
     limits: [...violations, ...verdict.wrongReports].flatMap((finding) => findKnownLimit(finding, seen)?.name ?? []),
   };
 }

@@ -36,6 +36,7 @@ describe('Through Nest and the public API', () => {
   });
 
   it.each(MUTATIONS)('the stories detect the mutation: $name', async ({ name, seed }) => {
-    expect((await call('run', name, seed, 40, 1)).failed).not.toEqual([]);
+    expect((await call('run', name, seed, 1)).failed).not.toEqual([]);
+    expect(await call('control', name, seed)).toEqual([]);
   });
 });

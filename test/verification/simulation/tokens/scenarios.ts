@@ -1,7 +1,8 @@
 import { toDefaultSettings } from '../../../../lib/locks/lock.options.js';
 import { toNodeTimes } from '../../../../lib/stores/redis/open-redlock.js';
 import type { Guarantees } from '../../invariants/invariant-checker.js';
-import type { ModelNode } from './model-node.js';
+import type { Mutated } from '../campaign.js';
+import { ModelNode } from './model-node.js';
 import {
   ClientClockNode,
   CounterNode,
@@ -132,25 +133,47 @@ export const SCENARIOS: readonly Scenario[] = [
 ];
 
 /** The protocol with one rule or one condition missing. Some runs must violate a guarantee, or the simulation is useless. */
-export const MUTATIONS: readonly Scenario[] = [
-  ...onNodes(
-    'INCR on each node and the maximum at the client',
-    100,
-    { ...repeatedRequests, Node: UnwrittenTokenNode },
-    [3],
-  ),
-  ...onNodes('raiseFence without owner check', 400, { ...repeatedRequests, Node: UncheckedOwnerNode }, [3]),
-  ...onNodes('raiseFence that keeps the higher token', 1500, { ...repeatedRequests, Node: MaximumTokenNode }, [3]),
-  ...onNodes('tokens from a counter, with data loss', 100, { ...dataLoss, skewMs: 1, Node: CounterNode }),
-  ...onNodes('data loss with more clock skew than allowed', 100, {
-    ...dataLoss,
-    skewMs: 400,
-    falseGuarantees: { tokensRiseAfterMs: 4 },
-  }),
-  ...onNodes('deleted fences and tokens from client clocks', 100, { ...shortRetention, Node: ClientClockNode }),
-  ...onNodes('fences deleted before the clock has passed them', 100, { ...shortRetention, Node: EarlyFenceExpiryNode }),
-  ...onNodes('data loss without quarantine', 100, { ...twoHolders, quarantineMs: 0 }),
-  ...onNodes('data loss with a ttl above the quarantine', 100, { ...twoHolders, longTtlMs: LONG_MS }, [3]),
-  ...onNodes('data loss with a minHold above the quarantine', 1000, { ...twoHolders, minHoldMs: LONG_MS }, [3]),
-  ...onNodes('restarts with old data', 100, { ...twoHolders, oldData: true }, [3]),
+export const MUTATIONS: readonly Mutated<Scenario>[] = [
+  ...breaking('equal tokens', [
+    ...onNodes(
+      'INCR on each node and the maximum at the client',
+      100,
+      { ...repeatedRequests, Node: UnwrittenTokenNode },
+      [3],
+    ),
+    ...onNodes('raiseFence without owner check', 400, { ...repeatedRequests, Node: UncheckedOwnerNode }, [3]),
+    ...onNodes('raiseFence that keeps the higher token', 1500, { ...repeatedRequests, Node: MaximumTokenNode }, [3]),
+  ]),
+  ...breaking('did not rise', [
+    ...onNodes('tokens from a counter, with data loss', 100, { ...dataLoss, skewMs: 1, Node: CounterNode }),
+    ...onNodes('data loss with more clock skew than allowed', 100, {
+      ...dataLoss,
+      skewMs: 400,
+      falseGuarantees: { tokensRiseAfterMs: 4 },
+    }),
+    ...onNodes('deleted fences and tokens from client clocks', 100, { ...shortRetention, Node: ClientClockNode }),
+    ...onNodes('fences deleted before the clock has passed them', 100, {
+      ...shortRetention,
+      Node: EarlyFenceExpiryNode,
+    }),
+  ]),
+  ...breaking('two holders', [
+    ...onNodes('data loss without quarantine', 100, { ...twoHolders, quarantineMs: 0 }),
+    ...onNodes('data loss with a ttl above the quarantine', 100, { ...twoHolders, longTtlMs: LONG_MS }, [3]),
+    ...onNodes('data loss with a minHold above the quarantine', 1000, { ...twoHolders, minHoldMs: LONG_MS }, [3]),
+    ...onNodes('restarts with old data', 100, { ...twoHolders, oldData: true }, [3]),
+  ]),
 ];
+
+function breaking(breaks: string, scenarios: readonly Scenario[]): Mutated<Scenario>[] {
+  return scenarios.map((scenario) => ({ ...scenario, breaks }));
+}
+
+/** Keeps the guarantees that the mutation claims, and restores the node or the conditions that they need. */
+export function withoutMutation(mutation: Scenario): Scenario {
+  const { falseGuarantees } = mutation;
+  if (!falseGuarantees) return { ...mutation, Node: ModelNode };
+  if (!falseGuarantees.mutualExclusion) return { ...mutation, skewMs: 1 };
+  const { longTtlMs, minHoldMs } = timesOf(mutation);
+  return { ...mutation, oldData: false, quarantineMs: Math.max(longTtlMs, minHoldMs) };
+}
