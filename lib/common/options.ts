@@ -22,3 +22,20 @@ export function checkChoice<T>(option: string, value: T, choices: readonly T[]):
   const shown = choices.map((choice) => (typeof choice === 'string' ? `'${choice}'` : String(choice)));
   throw new LockOptionsError(option, value, `give ${shown.slice(0, -1).join(', ')} or ${shown.at(-1)}.`);
 }
+
+/** Returns the error for a numeric option. Text, as from an environment variable, looks like a valid number otherwise. */
+export function invalidNumber(option: string, value: unknown, remedy: string): LockOptionsError {
+  return new LockOptionsError(
+    option,
+    value,
+    typeof value === 'string' ? `it is text. Convert it with Number(…). You must ${remedy}` : remedy,
+  );
+}
+
+/** The error shows no entry, because after a split at commas, each can be a part of a password. */
+export function refuseEmptyEntries(option: string, entries: readonly unknown[]): void {
+  const index = entries.findIndex((entry) => typeof entry === 'string' && entry.trim() === '');
+  if (index < 0) return;
+  const remedy = `entry ${index + 1} is empty. Check that its variable is set, and that the list has no extra comma.`;
+  throw new LockOptionsError(option, '…', remedy);
+}

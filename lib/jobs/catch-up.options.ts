@@ -1,6 +1,6 @@
 import { toMs, type Duration } from '../common/duration.js';
 import { LockOptionsError } from '../common/errors.js';
-import { checkChoice } from '../common/options.js';
+import { checkChoice, invalidNumber } from '../common/options.js';
 
 /** The long form of the option `catchUp`. */
 export interface CatchUpOptions {
@@ -47,7 +47,7 @@ export function toCatchUp(value: Duration | CatchUpOptions): CatchUp {
     throw new LockOptionsError('option of catchUp', unknown, `known are ${FIELDS.join(', ')}.`);
   const { within, attempts = DEFAULT_ATTEMPTS, retryErrors = false, times } = value;
   if (!Number.isInteger(attempts) || attempts < 1 || attempts > MOST_ATTEMPTS)
-    throw new LockOptionsError('catchUp.attempts', attempts, `give a whole number from 1 to ${MOST_ATTEMPTS}.`);
+    throw invalidNumber('catchUp.attempts', attempts, `give a whole number from 1 to ${MOST_ATTEMPTS}.`);
   if (typeof retryErrors !== 'boolean' && typeof retryErrors !== 'function')
     throw new LockOptionsError(
       'catchUp.retryErrors',

@@ -1,5 +1,6 @@
 import { LockOptionsError } from '../common/errors.js';
 import { isValidUnicode, toKeys } from '../common/lock-key.js';
+import { invalidNumber } from '../common/options.js';
 import type { KeyQuery } from '../stores/lock-store.js';
 import type { LockCallContext } from './lock-call.js';
 import { withoutLoneExactMark } from './completed-work.js';
@@ -51,7 +52,7 @@ function toKeyQuery(query: LockQuery): KeyQuery {
     throw new LockOptionsError('prefix', prefix, `give valid Unicode text of at most ${LONGEST_PREFIX_BYTES} bytes.`);
   }
   if (!Number.isSafeInteger(limit) || limit < 1 || limit > HIGHEST_LIMIT) {
-    throw new LockOptionsError('limit', limit, `give a whole number from 1 to ${HIGHEST_LIMIT}.`);
+    throw invalidNumber('limit', limit, `give a whole number from 1 to ${HIGHEST_LIMIT}.`);
   }
   if (cursor === undefined) return { prefix, limit };
   if (typeof cursor !== 'string' || cursor.length > LONGEST_CURSOR) {

@@ -1,7 +1,7 @@
 import { toMs, type Duration } from '../common/duration.js';
 import { LockOptionsError } from '../common/errors.js';
 import { checkWorkName } from '../common/lock-key.js';
-import { checkChoice } from '../common/options.js';
+import { checkChoice, invalidNumber } from '../common/options.js';
 
 /** Options of a single lock. Set defaults for all locks with `forRoot({ defaults: { … } })`. */
 export interface LockOptions {
@@ -309,12 +309,12 @@ export function toLockSettings(
 
 function checkMaxWaiting(value: number): number {
   if (value === null || (Number.isSafeInteger(value) && value >= 1)) return value;
-  throw new LockOptionsError('maxWaiting', value, 'give a whole number of at least 1.');
+  throw invalidNumber('maxWaiting', value, 'give a whole number of at least 1.');
 }
 
 function checkSlots(value: number): number {
   if (Number.isSafeInteger(value) && value >= 1 && value <= MOST_SLOTS) return value;
-  throw new LockOptionsError('slots', value, `give a whole number from 1 to ${MOST_SLOTS}.`);
+  throw invalidNumber('slots', value, `give a whole number from 1 to ${MOST_SLOTS}.`);
 }
 
 function checkSignal(value: AbortSignal): AbortSignal {

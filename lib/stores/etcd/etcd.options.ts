@@ -1,5 +1,6 @@
 import { toMs, type Duration } from '../../common/duration.js';
 import { LockOptionsError } from '../../common/errors.js';
+import { refuseEmptyEntries } from '../../common/options.js';
 import { checkOptionsObject, checkTls, toCredentials } from '../support/option-checks.js';
 import type { Credentials, TlsOptions } from '../support/option-checks.js';
 import { refuseLogins } from '../support/server-url.js';
@@ -37,6 +38,7 @@ export function toEtcdSettings(value: string | readonly string[] | EtcdOptions):
   checkOptionsObject('etcd', options, OPTIONS, `give a URL such as ${EXAMPLE}, or an object with \`endpoints\`.`);
   const { endpoints: urls = [], tls, timeout = '1s' } = options;
   refuseLogins([urls].flat());
+  refuseEmptyEntries('endpoints', [urls].flat());
   const endpoints = [urls].flat().map((url) => toUrl(url, tls !== undefined));
   if (endpoints.length === 0) throw new LockOptionsError('endpoints', urls, `give the URLs, such as ${EXAMPLE}.`);
   checkTls(tls);

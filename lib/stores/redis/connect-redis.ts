@@ -1,4 +1,5 @@
 import { LockOptionsError } from '../../common/errors.js';
+import { invalidNumber, refuseEmptyEntries } from '../../common/options.js';
 import { systemRuntime, type Runtime } from '../../common/runtime.js';
 import { parseNode } from './node-address.js';
 import type { RedisNodeEntry } from './redis-client.js';
@@ -23,11 +24,8 @@ export async function connectRedis(
 /** @throws LockOptionsError */
 export function checkReplicas(replicas: number | undefined): void {
   if (replicas === undefined || (Number.isSafeInteger(replicas) && replicas >= 0)) return;
-  const remedy =
-    typeof replicas === 'string'
-      ? 'it is text. Convert it with Number(…).'
-      : 'give the number of replicas that must acknowledge each lock, such as 1, or 0 for none.';
-  throw new LockOptionsError('replicas', replicas, remedy);
+  const remedy = 'give the number of replicas that must acknowledge each lock, such as 1, or 0 for none.';
+  throw invalidNumber('replicas', replicas, remedy);
 }
 
 /** Checks the option `nodes`, and returns its entries in their clean form. @throws LockOptionsError */
@@ -35,6 +33,7 @@ export function checkNodes(nodes: readonly RedisNodeEntry[], log?: (message: str
   if (!Array.isArray(nodes) || nodes.length === 0) {
     throw new LockOptionsError('nodes', nodes, "give at least one Redis, such as ['redis://localhost:6379'].");
   }
+  refuseEmptyEntries('nodes', nodes);
   // After a split at commas, such an entry and the one before it can be parts of a password.
   if (nodes.slice(1).some((node) => typeof node === 'string' && !node.includes('://')))
     throw new LockOptionsError('nodes', '…', 'begin each URL with redis://, and write a comma in a password as %2C.');

@@ -1,5 +1,6 @@
 import { toMs, type Duration } from '../../common/duration.js';
 import { LockOptionsError } from '../../common/errors.js';
+import { refuseEmptyEntries } from '../../common/options.js';
 import { checkOptionsObject, checkTls, toCredentials } from '../support/option-checks.js';
 import type { Credentials, TlsOptions } from '../support/option-checks.js';
 import { refuseLogins } from '../support/server-url.js';
@@ -63,6 +64,7 @@ export function toZooKeeperSettings(value: string | readonly string[] | ZooKeepe
     throw new LockOptionsError('endpoints', endpoints, "give the address of each server, such as 'zk-1:2181'.");
   }
   refuseLogins(addresses);
+  refuseEmptyEntries('endpoints', addresses);
   checkTls(tls);
   const credentials = toCredentials(options);
   if (credentials?.username.includes(':')) {
