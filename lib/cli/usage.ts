@@ -28,86 +28,6 @@ export const EXIT = {
 /** Invalid arguments. The message says what to change. */
 export class UsageError extends Error {}
 
-export const USAGE = `List, inspect and release locks, show scheduled jobs and servers, or run a command while holding a lock.
-
-  nestjs-fenced-lock ls [--prefix <text>] [--json]
-  nestjs-fenced-lock inspect <key> [--json]
-  nestjs-fenced-lock status [--json]
-  nestjs-fenced-lock release <key> [--yes] [--json]
-  nestjs-fenced-lock jobs [<name>] [--json]
-  nestjs-fenced-lock jobs <name> [--json] (--check | --forget | --pause | --resume)
-  nestjs-fenced-lock jobs <name> [--json] --retry [--at <time> [--if-incomplete]]
-  nestjs-fenced-lock jobs <name> [--json] --retry --at <first>/<last> --if-incomplete
-  nestjs-fenced-lock jobs <name> [--json] --resolve [--at <time>]
-  nestjs-fenced-lock run <key> [options] -- <command> [arguments]
-  nestjs-fenced-lock --version
-
-Lock store, as in forRoot():
-  --node <url>           URL of a Redis node, or of an etcd server (http or https) or
-                         ZooKeeper server (zookeeper://host:port). Repeat it for each.
-  --node kubernetes      in a pod: the Kubernetes cluster in which it runs.
-  --lease-namespace <name>
-                         the Kubernetes namespace of the locks. Default that of the pod.
-  REDIS_NODES            without --node: the URLs, separated by commas.
-  DATABASE_URL           without these: URL of a PostgreSQL database.
-  REDIS_URL              or URL of a Redis. Default redis://localhost:6379.
-  --store <name>         redis or postgres, if both of these variables are set.
-                         Default: the one that has been used for locks.
-  --cluster              the Redis URLs are servers of one Cluster.
-  --sentinel <name>      the Redis URLs are Sentinels of the primary with this name.
-  --fallback             use the Redis nodes, and DATABASE_URL as their fallback.
-  --namespace <name>     the namespace of the application, if it has one.
-  --node-timeout <time>  timeout for each node. Default 1s.
-
-Options of ls:
-  --prefix <text>        list only keys that start with this text.
-Options of all commands except run:
-  --json                 print only JSON, with one lock, job or result per line.
-Options of jobs:
-  --check                exit with ${EXIT.needsAction} if this job needs a person, or is not found. Without a name,
-                         it checks all jobs, and passes if it finds none, as in a wrong namespace.
-  --retry                ask an instance to repeat the failed, lost or missed run of this job.
-  --at <time>            with --retry: run this scheduled time instead, also if it is done or was
-                         in a pause. Give it with its zone, such as 2027-01-01T03:00Z.
-                         With --resolve: resolve only this time, or those in <first>/<last>.
-  --if-incomplete        with --retry --at: never start a time that is completed or resolved.
-                         With <first>/<last>, the runs that are not done start one after the other.
-  --resolve              mark that run as resolved, so that it is neither reported nor repeated.
-                         If the report names a range of runs, this resolves all of them.
-  --forget               remove this job from the list until it runs again.
-  --pause                keep all instances from starting this job.
-  --resume               end that pause. The times in it are not caught up.
-Options of release:
-  --yes                  release without confirmation.
-Options of ls, status and run:
-  --quarantine <time>    as in forRoot(). Default the ttl, 0 with one node.
-Options of status and run:
-  --replicas <number>    as in forRoot(). Default 0.
-Options of run:
-  --ttl <time>           how long the key stays locked if this process dies. Default 30.
-  --wait <time>          how long to wait if the key is busy. Default 0.
-  --min-hold <time>      keep the key locked for at least this time. Default 0.
-  --max-hold <time>      stop the command after this time. Default none.
-  --grace <time>         time between SIGTERM and SIGKILL if the lock is lost. Default 5s.
-  --pass-credentials     pass the address of the lock store to the command. Default off.
-
-A time is a number of seconds, or has a unit: 30, 500ms, 2h.
-The command gets the fencing token in FENCING_TOKEN and the key in LOCK_KEY. It doesn't get
-the variables from which this tool reads the address or the password of the lock store.
-
-Exit codes:
-  run exits with the code of the command, or with 128 + n if signal n ended it. Other codes:
-  ${EXIT.notFound}    inspect, release: the key is not locked; jobs: there is no such job or run
-       jobs --check: a job needs a person
-       status: locks can be taken, but not all servers are up
-  ${EXIT.usage}   invalid arguments
-  ${EXIT.unavailable}   the lock store is unavailable
-  ${EXIT.lost}   the lock was lost, and the command was stopped
-  ${EXIT.busy}   another process holds the lock
-  ${EXIT.commandNotExecutable}  the command can't be executed
-  ${EXIT.commandNotFound}  the command was not found
-`;
-
 /** The `--node` for locks in the Kubernetes cluster in which this process runs. */
 export const KUBERNETES = 'kubernetes';
 
@@ -152,7 +72,14 @@ export interface CliArguments {
 const STRING = { type: 'string' } as const;
 const FLAG = { type: 'boolean' } as const;
 
-const COMMANDS: readonly string[] = ['ls', 'status', 'inspect', 'release', 'jobs', 'run'] satisfies CommandName[];
+export const COMMANDS: readonly string[] = [
+  'ls',
+  'status',
+  'inspect',
+  'release',
+  'jobs',
+  'run',
+] satisfies CommandName[];
 
 /** The names of lock options, by their flags. */
 const LOCK_FLAGS = new Map(
@@ -191,20 +118,34 @@ const TIME_WITH_ZONE = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d(?::\d\d(?:\.\d{3})?)?)(
 const SECONDS = /^(?:\d+(?:\.\d+)?|\.\d+)$/;
 
 /** An argument after `--` belongs to the command of `run`. */
-export function hasOwnFlag(args: readonly string[], flag: string): boolean {
+function ownArgumentsOf(args: readonly string[]): readonly string[] {
   const separator = args.indexOf('--');
-  return (separator < 0 ? args : args.slice(0, separator)).includes(flag);
+  return separator < 0 ? args : args.slice(0, separator);
+}
+
+export function hasOwnFlag(args: readonly string[], flag: string): boolean {
+  return ownArgumentsOf(args).includes(flag);
+}
+
+function findCommand(name = ''): CommandName | undefined {
+  if (name === 'list') return 'ls';
+  return COMMANDS.includes(name) ? (name as CommandName) : undefined;
+}
+
+/** Returns the command in `help <command>` or `<command> --help`. */
+export function findHelpTopic(args: readonly string[]): CommandName | undefined {
+  const [first, second] = parse(ownArgumentsOf(args)).positionals;
+  return findCommand(first === 'help' ? second : first);
 }
 
 /** Returns undefined if the user asks for help. @throws UsageError */
 export function parseArguments(args: readonly string[]): CliArguments | undefined {
-  const separator = args.indexOf('--');
-  const ownArgs = separator < 0 ? args : args.slice(0, separator);
+  const ownArgs = ownArgumentsOf(args);
   const { values, positionals } = parse(ownArgs);
-  if (values.help || ownArgs.length === 0) return undefined;
-  const [given = '', ...rest] = positionals;
-  const command = given === 'list' ? 'ls' : given;
-  if (!COMMANDS.includes(command)) throw new UsageError(`unknown command; use one of ${COMMANDS.join(', ')}`);
+  const [given, ...rest] = positionals;
+  if (values.help || given === 'help' || ownArgs.length === 0) return undefined;
+  const command = findCommand(given);
+  if (!command) throw new UsageError(`unknown command; use one of ${COMMANDS.join(', ')}`);
   for (const [name, { commands }] of Object.entries(OPTIONS)) {
     if (!(name in values) || (commands as readonly string[]).includes(command)) continue;
     throw new UsageError(`${command} has no option --${name}`);
@@ -236,14 +177,14 @@ export function parseArguments(args: readonly string[]): CliArguments | undefine
   if (values.replicas !== undefined && !/^\d+$/.test(values.replicas)) {
     throw new UsageError('--replicas is a whole number, such as 1');
   }
-  const program = separator < 0 ? [] : args.slice(separator + 1);
+  const program = args.slice(ownArgs.length + 1);
   if ((command === 'run') !== program.length > 0) {
     throw new UsageError(
       command === 'run' ? 'add the command to run after --' : `${command} takes no command after --`,
     );
   }
   return {
-    command: command as CommandName,
+    command,
     key,
     nodes: values.node ?? [],
     store: storeOf(values),

@@ -1,5 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
-import { OPTIONS, EXIT, USAGE } from '../../../lib/cli/usage.js';
+import { formatHelp } from '../../../lib/cli/help.js';
+import { OPTIONS, EXIT } from '../../../lib/cli/usage.js';
 import { tables } from './markdown.js';
 import { Snippets } from './snippets.js';
 
@@ -19,7 +20,7 @@ describe('The page on the command line', () => {
     );
     expect([...rows.keys()].sort()).toEqual(ofRun.sort());
     for (const [option, value] of rows) {
-      const [, inUsage] = new RegExp(`^  ${option} .*Default (.*)\\.$`, 'm').exec(USAGE) ?? [];
+      const [, inUsage] = new RegExp(`^  ${option} .*Default (.*)\\.$`, 'm').exec(formatHelp('run')) ?? [];
       expect({ option, value: value.replace(' with one node', '') }).toEqual({
         option,
         value: inUsage?.replace(' with one node', ''),

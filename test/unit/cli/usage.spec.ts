@@ -1,6 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
+import { formatHelp } from '../../../lib/cli/help.js';
 import { readStoreAddress } from '../../../lib/cli/open-store.js';
-import { OPTIONS, parseArguments, USAGE, UsageError } from '../../../lib/cli/usage.js';
+import { COMMANDS, findHelpTopic, OPTIONS, parseArguments, UsageError } from '../../../lib/cli/usage.js';
 
 const parse = (line: string) => parseArguments(line.split(' ').filter(Boolean));
 
@@ -39,7 +40,7 @@ describe('parseArguments', () => {
   });
 
   it('returns undefined if the user asks for help', () => {
-    for (const line of ['', '--help', '-h', 'run --help']) expect(parse(line)).toBeUndefined();
+    for (const line of ['', '--help', '-h', 'run --help', 'help', 'help jobs']) expect(parse(line)).toBeUndefined();
   });
 
   it.each([
@@ -62,7 +63,7 @@ describe('parseArguments', () => {
   });
 
   it('accepts only options that the usage text describes', () => {
-    for (const name of Object.keys(OPTIONS)) expect(USAGE).toContain(`--${name}`);
+    for (const name of Object.keys(OPTIONS)) expect(formatHelp()).toContain(`--${name}`);
   });
 });
 
@@ -190,5 +191,15 @@ describe('readStoreAddress', () => {
     const withPassword = { DATABASE_URL: 'postgres://app@db', PGPASSWORD: 'hunter22' };
     expect(readStoreAddress(args('ls'), withPassword).variables).toEqual(['DATABASE_URL', 'PGPASSWORD']);
     expect(readStoreAddress(args('ls'), { ...env, ...withPassword }).variables).toEqual(['REDIS_NODES']);
+  });
+});
+
+describe('The help of one command', () => {
+  it.each(COMMANDS)('explains exactly the options that %s accepts', (command) => {
+    const help = formatHelp(findHelpTopic(['help', command]));
+    const accepted = Object.entries(OPTIONS).filter(([, { commands }]) => commands.some((each) => each === command));
+    expect(new Set(help.match(/(?<=^ {2}--)[\w-]+/gm))).toEqual(new Set(accepted.map(([name]) => name)));
+    expect(new Set(help.match(/(?<=nestjs-fenced-lock )\S+/g))).toEqual(new Set([command]));
+    expect(findHelpTopic(['--namespace', 'ls', command, '--help'])).toBe(command);
   });
 });
