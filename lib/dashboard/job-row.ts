@@ -26,6 +26,7 @@ export function toJobRow(job: ReportedJob, commandFlags: string): JobRow {
     name,
     schedule,
     ...(zone && { zone }),
+    ...(job.isLoop && { isLoop: true }),
     ...(nextAt ? { nextAt: nextAt.getTime() } : {}),
     ...(lastSuccess ? { lastSuccess: lastSuccess.getTime() } : {}),
     ...(paused && { paused: { by: paused.by, since: paused.since.getTime() } }),

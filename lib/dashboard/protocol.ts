@@ -126,6 +126,8 @@ export interface JobRow {
   readonly schedule: string;
   /** The time zone of a cron expression: a name, or an offset from UTC in minutes. */
   readonly zone?: string;
+  /** Set for a `oncePerTick` job. */
+  readonly isLoop?: true;
   readonly nextAt?: number;
   readonly lastSuccess?: number;
   readonly paused?: { readonly by: string; readonly since: number };

@@ -111,7 +111,14 @@ export function App({ path }: { readonly path: string }) {
         </div>
       </main>
       {announcements}
-      {jobChange && <JobDialog {...jobChange} url={`${path}/jobs`} onClose={onJobDialogClosed} />}
+      {jobChange && (
+        <JobDialog
+          {...jobChange}
+          isLoop={state.jobs.some(({ name, isLoop }) => isLoop && name === jobChange.request.name)}
+          url={`${path}/jobs`}
+          onClose={onJobDialogClosed}
+        />
+      )}
       {lockToRelease && <ReleaseDialog lock={lockToRelease} url={`${path}/release`} onClose={onReleaseDialogClosed} />}
     </>
   );

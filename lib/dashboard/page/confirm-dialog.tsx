@@ -1,13 +1,9 @@
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import type { ComponentChildren } from 'preact';
 import { RELEASE_HEADER, type ChangeResponse } from '../protocol.js';
+import { explainFailure, type StatusReasons } from './failed-request.js';
 import { withCode } from './with-code.js';
 import './confirm-dialog.css';
-
-const REASONS: ConfirmDialogProps['reasons'] = {
-  401: 'you are not signed in',
-  503: 'the store is unavailable; check its nodes and try again',
-};
 
 export interface ConfirmDialogProps {
   readonly title: string;
@@ -19,7 +15,7 @@ export interface ConfirmDialogProps {
   readonly progress: string;
   /** Begins the message if the request fails. The reason for its status follows. */
   readonly failure: string;
-  readonly reasons: Readonly<Record<number, string>>;
+  readonly reasons: StatusReasons;
   /** Returns a sentence for the outcome that the server has sent. */
   readonly describe: (outcome: string) => string;
   /** Called when the dialog is closed, with that sentence if there is one. */
@@ -33,8 +29,7 @@ async function send({ url, body, reasons }: ConfirmDialogProps): Promise<ChangeR
     body: JSON.stringify(body),
     redirect: 'error',
   });
-  const { ok, status } = response;
-  if (!ok) throw new Error(reasons[status] ?? REASONS[status] ?? `the server responded with ${status}`);
+  if (!response.ok) throw new Error(await explainFailure(response, reasons));
   return (await response.json()) as ChangeResponse;
 }
 
@@ -45,7 +40,7 @@ export function ConfirmDialog(props: ConfirmDialogProps) {
   const cancelButton = useRef<HTMLButtonElement>(null);
   const isClosed = useRef(false);
   const [isSending, setIsSending] = useState(false);
-  const [message, setMessage] = useState('');
+  const [message, setMessage] = useState<ComponentChildren>('');
 
   useLayoutEffect(() => {
     dialog.current!.showModal();
@@ -66,7 +61,7 @@ export function ConfirmDialog(props: ConfirmDialogProps) {
     try {
       const { outcome, refusal } = await send(props);
       if (refusal === undefined) return close(describe(outcome));
-      setMessage(`${failure}. ${refusal}`);
+      setMessage(withCode(`${failure}. ${refusal}`));
     } catch (error) {
       // The dialog stays open, so that the operator sees the error and can try again.
       setMessage(`${failure}: ${(error as Error).message}.`);
@@ -86,7 +81,7 @@ export function ConfirmDialog(props: ConfirmDialogProps) {
       <h2 id="confirm-title">{title}</h2>
       <p id="confirm-text">{children}</p>
       <p id="confirm-message" role="status">
-        {withCode(message)}
+        {message}
       </p>
       <div class="actions">
         <button ref={cancelButton} type="button" id="confirm-cancel" onClick={() => close()}>

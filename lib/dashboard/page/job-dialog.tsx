@@ -4,15 +4,14 @@ import { ConfirmDialog } from './confirm-dialog.js';
 const TEXTS = {
   retry: {
     action: 'Run again',
-    effect:
-      'starts from the beginning, unless it is completed by then. A oncePerTick job skips its completed calls. Any other job must itself skip what is done already',
+    effect: 'starts from the beginning, unless it is completed by then',
     outcome:
       'is requested. It starts when an instance with this job is running, its key is free, and the job is not paused',
   },
   retryAll: {
     action: 'Run all',
     effect:
-      'start one after the other, oldest first, until one fails. A run that is completed by then is left out. Each run starts from the beginning, so the job must itself skip what is done already',
+      'start one after the other, oldest first, until one fails. A run that is completed by then is left out. Each run starts from the beginning',
     outcome:
       'are requested. They start when an instance with this job is running, its key is free, and the job is not paused',
   },
@@ -35,6 +34,9 @@ const TEXTS = {
   resume: { action: 'Resume', effect: 'runs again from its next scheduled time', outcome: 'is resumed' },
 };
 
+const RETRY_OF_METHOD = 'The job must itself skip what is done already.';
+const RETRY_OF_LOOP = 'This oncePerTick job skips its completed calls.';
+
 /** A request that waits for its confirmation. */
 export interface JobChange {
   readonly request: JobRequest;
@@ -43,12 +45,13 @@ export interface JobChange {
 }
 
 export interface JobDialogProps extends JobChange {
+  readonly isLoop: boolean;
   readonly url: string;
   readonly onClose: (outcome?: string) => void;
 }
 
 /** Repeats or resolves runs of a job, or pauses, resumes or forgets the job, after a confirmation. */
-export function JobDialog({ request, runs, url, onClose }: JobDialogProps) {
+export function JobDialog({ request, runs, isLoop, url, onClose }: JobDialogProps) {
   const { name } = request;
   const kind = request.action === 'retry' && 'first' in request ? 'retryAll' : request.action;
   const { action, effect, outcome } = TEXTS[kind];
@@ -71,7 +74,7 @@ export function JobDialog({ request, runs, url, onClose }: JobDialogProps) {
       describe={describe}
     >
       {runs ? 'In the job' : 'The job'} <b>{name}</b>
-      {runs && `, ${runs}`} {effect}.
+      {runs && `, ${runs}`} {effect}.{request.action === 'retry' && ` ${isLoop ? RETRY_OF_LOOP : RETRY_OF_METHOD}`}
     </ConfirmDialog>
   );
 }

@@ -113,6 +113,21 @@ describe('A button of the dashboard', () => {
     expect((await status()).incomplete).toBeUndefined();
   });
 
+  it("shows the server's reason for a refusal as text", async () => {
+    const { page, dialog, faults } = (await open([1, 0], { hasFailedLast: true })).dashboard;
+    const message = 'The <b>CSRF</b> `token` is missing';
+    await page.route('**/locks/jobs', (route) => route.fulfill({ status: 403, json: { message } }));
+    await page
+      .getByRole('button', { name: /^Run again/ })
+      .first()
+      .click();
+    await dialog.getByRole('button', { name: 'Run again' }).click();
+    await eventually(async () => expect(await dialog.innerText()).toContain(message), PATIENT);
+    expect(await dialog.innerText()).not.toContain('oncePerTick');
+    // The browser logs the refused request.
+    expect(faults.list.splice(0).filter((fault) => !fault.includes('403'))).toEqual([]);
+  });
+
   it('pauses, resumes and forgets a job, but only after the confirmation', async () => {
     const { locks, press, status } = await open([0]);
     await press(/^Pause/, /^Cancel/);

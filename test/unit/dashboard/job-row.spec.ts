@@ -103,3 +103,9 @@ describe('A retry', () => {
     expect([incomplete!.resolveOnly, advisedAction]).toEqual([true, undefined]);
   });
 });
+
+describe('The row of a job', () => {
+  it('marks only a `oncePerTick` job as a loop', () => {
+    expect([true, false].map((isLoop) => toJobRow({ ...HEALTHY, isLoop }, '').isLoop)).toEqual([true, undefined]);
+  });
+});
