@@ -1,10 +1,15 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { writeFile } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
 import { Test } from '@nestjs/testing';
 import { MemoryStore, LockManager } from 'nestjs-fenced-lock';
 import type { Type } from '@nestjs/common';
 import { toDashboardSettings } from '../../../lib/dashboard/lock-dashboard.options.js';
+import { RELEASE_HEADER } from '../../../lib/dashboard/protocol.js';
+import { onTestFinished } from '../../support/on-test-finished.js';
 import { propertiesOf } from './compiler.js';
 import { tables } from './markdown.js';
+import { diffWith, linesAfter } from './page-diffs.js';
 import { Snippets } from './snippets.js';
 
 const snippets = new Snippets('docs/dashboard.md');
@@ -22,6 +27,56 @@ describe('The page on the dashboard', () => {
     const defaults = toDashboardSettings({ allowUnguarded: true });
     expect(named.get('path')).toBe(`/${defaults.path}`);
     expect(named.get('release')).toBe(String(defaults.release));
+  });
+
+  it('exempts only the dashboard from a global guard, and keeps its own checks', async () => {
+    process.env['DASHBOARD_PASSWORD'] = 'secret';
+    const example = snippets.claim('class AdminGuard');
+    const file = join(dirname(example.path), 'global-guard.ts');
+    const source = `${example.code}
+      import { Controller, Get } from '@nestjs/common';
+      import { APP_GUARD } from '@nestjs/core';
+      import { MemoryStore } from 'nestjs-fenced-lock';
+      ${linesAfter(diffWith(text, 'const dashboard'))}
+      class LoginGuard {
+        ${linesAfter(diffWith(text, 'canActivate'))}
+          throw new UnauthorizedException();
+        }
+      }
+      @Controller('locks/doors')
+      class Doors {
+        @Get() list() {}
+      }
+      @Module({
+        imports: [DistributedLockModule.forRoot({ store: new MemoryStore() }), dashboard],
+        controllers: [Doors],
+        providers: [{ provide: APP_GUARD, useClass: LoginGuard }],
+      })
+      export class Shop {}`;
+    await writeFile(file, source);
+    const { Shop } = (await import(file)) as { Shop: Type };
+    const app = (await Test.createTestingModule({ imports: [Shop] }).compile()).createNestApplication({
+      logger: false,
+    });
+    onTestFinished(() => app.close());
+    await app.listen(0, '127.0.0.1');
+    const statusOf = async (path: string, request: RequestInit = {}): Promise<number> => {
+      const answer = await fetch(`${await app.getUrl()}/locks${path}`, request);
+      await answer.body?.cancel();
+      return answer.status;
+    };
+    const login = { authorization: `Basic ${btoa('admin:secret')}` };
+    for (const path of ['', '/events']) {
+      expect([await statusOf(path), await statusOf(path, { headers: login })]).toEqual([401, 200]);
+    }
+    expect(await statusOf('/doors', { headers: login })).toBe(401);
+
+    const fromPage = { 'content-type': 'application/json', [RELEASE_HEADER.name]: RELEASE_HEADER.value };
+    const release = (headers: Record<string, string>) =>
+      statusOf('/release', { method: 'POST', body: '{"key":"a"}', headers: { ...fromPage, ...headers } });
+    expect(await release({})).toBe(401);
+    expect(await release(login)).toBe(200);
+    expect(await release({ ...login, 'sec-fetch-site': 'cross-site' })).toBe(403);
   });
 
   it('shows a guard that accepts only the correct password', async () => {
