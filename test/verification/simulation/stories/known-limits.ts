@@ -1,6 +1,7 @@
-import { Facts, PATIENCE_MS } from './facts.js';
+import { Facts, namesTime, PATIENCE_MS } from './facts.js';
 import { includesTime, isDuring, type Observations, type Outage, type Run } from './observations.js';
-import { DAY, hasTime, HOUR, MINUTE } from './story.js';
+import { readCheck, readWarning } from './reports.js';
+import { DAY, hasTime, HOUR, MINUTE, nextTime } from './story.js';
 
 /** A situation in which the package breaks some rules of the stories. The same rules still count in any other. */
 export interface KnownLimit {
@@ -40,11 +41,15 @@ export const KNOWN_LIMITS: readonly KnownLimit[] = [
     reason: 'The disabled instance may be a canary or a console, so these times may have been due. None is caught up.',
     rules: [...REPORTS_OF_A_DISABLED_JOB, 'the log names a time that was not due'],
     example: { scenario: 'disabled', seed: 75 },
-    applies: (time, { lives, runs }, facts) => {
+    applies: (time, { lives, runs, checks }, facts) => {
       // The next run shows which schedule counts.
       const lastRunAt = runs.findLast(({ from }) => from <= time)?.from ?? 0;
       const disabled = lives.filter(({ isDisabled, from, until }) => isDisabled && from <= time && until > lastRunAt);
-      return disabled.some((off) => facts.deployedAt(off.from - 1).some((on) => on.schedule !== off.schedule));
+      const earlier = disabled.flatMap((off) =>
+        facts.deployedAt(off.from - 1).filter((on) => on.schedule !== off.schedule),
+      );
+      const isOfCheck = checks.some(({ at }) => at === time);
+      return earlier.some(({ schedule }) => isOfCheck || hasTime(schedule, time));
     },
   },
   {
@@ -74,9 +79,9 @@ export const KNOWN_LIMITS: readonly KnownLimit[] = [
     example: { scenario: 'faults', seed: 1521 },
     applies: (at, { lives }, facts) => {
       const last = facts.deployedAt(at).at(-1)!;
-      return lives.some(
-        ({ schedule, until }) => schedule !== last.schedule && Math.abs(last.until - until) < PATIENCE_MS,
-      );
+      return lives
+        .filter(({ schedule, until }) => schedule !== last.schedule && Math.abs(last.until - until) < PATIENCE_MS)
+        .some(({ schedule }) => at < nextTime(schedule, last.until) + PATIENCE_MS);
     },
   },
   {
@@ -98,7 +103,10 @@ export const KNOWN_LIMITS: readonly KnownLimit[] = [
     example: { scenario: 'team', seed: 1021 },
     applies: (at, { pauses }, facts) => {
       const missed = facts.owed.findLast((time) => time <= at)!;
-      return pauses.some(({ from, until }) => missed < from && until <= at && !facts.hasInstances(until));
+      const { schedule } = facts.deployedAt(at).at(-1)!;
+      return pauses
+        .filter(({ from, until }) => missed < from && until <= at && !facts.hasInstances(until))
+        .some(({ until }) => at < nextTime(schedule, until) + PATIENCE_MS);
     },
   },
   {
@@ -180,10 +188,32 @@ export const KNOWN_LIMITS: readonly KnownLimit[] = [
     example: { scenario: 'history fails', seed: 25 },
     applies: (time, seen, facts) => {
       const [lastRun] = [...facts.runsFor(time), ...seen.runs.filter(({ until }) => until < time).slice(-1)];
-      return lastRun !== undefined && findHistoryFailure(seen, lastRun.until, lastRun.until) !== undefined;
+      const failure = lastRun && findHistoryFailure(seen, lastRun.until, lastRun.until);
+      if (!failure) return false;
+      const nextRecorded = seen.runs.find(
+        ({ from, until, result }) => from >= failure.until && result === 'done' && !facts.hasFault(from, until),
+      );
+      return findLastReport(time, seen) < (nextRecorded?.until ?? Infinity) + PATIENCE_MS;
     },
   },
+  {
+    name: 'a completed run can stay reported if its instance stops before it can record the end',
+    reason: 'No other instance has seen that end. The report asks for a look at the data.',
+    rules: ['the log names a completed time', 'the check names a completed time'],
+    example: { scenario: 'history fails', seed: 16 },
+    applies: (time, seen, facts) =>
+      facts.runsFor(time).some(({ until, life }) => findHistoryFailure(seen, until, life.until) !== undefined),
+  },
 ];
+
+/** Returns when the log or the check has last called this time incomplete. For the moment of a check, that is `time`. */
+function findLastReport(time: number, { warnings, checks, lives }: Observations): number {
+  const reports = [...warnings.flatMap(readWarning), ...checks.flatMap(readCheck)];
+  const ofTime = reports.filter(
+    (report) => !report.isUnknown && report.source !== 'range' && namesTime(report, time, lives),
+  );
+  return Math.max(time, ...ofTime.map(({ at }) => at));
+}
 
 function findMarkExpiry({ until, life }: Pick<Run, 'until' | 'life'>): number {
   return until + Math.min(Math.max(2 * life.schedule.everyMs, HOUR), DAY);
