@@ -4,7 +4,7 @@ import { hasMethods } from '../fence.js';
 import { dialectOf, forDriver, requireTransaction, type SqlSession } from '../sql-session.js';
 import { FailedCommit, type Guard, type LibraryOptions } from '../transactions/database.js';
 import { intercept, type Interceptor } from '../transactions/interceptors.js';
-import { PatchCheck } from '../transactions/patch-check.js';
+import { PatchCheck, type Explanation } from '../transactions/patch-check.js';
 import { isMissingMark, SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
 import { ifAny, sqlClaim, type Library } from './library.js';
@@ -15,6 +15,13 @@ const WRITE_CONFLICT = 'P2034';
 
 const UNKNOWN_SCHEMA =
   'fencedTransaction() no longer finds the schema of the adapter. Without the option `schema`, it can claim in another table of tokens, and accept a stale token.';
+
+const WRAPPER: Explanation = {
+  cause: 'A wrapper of `$transaction` has started the transaction on another Prisma client.',
+  remedy:
+    'Let the wrapper pass on its `this`, as in `super.$transaction(...args)` or `original.apply(this, args)`, without `bind`. ' +
+    'If nothing wraps that method, update nestjs-fenced-lock for your version of @prisma/client.',
+};
 
 export const prisma: Library = {
   recognizes: (db) => hasMethods(db, '$queryRawUnsafe'),
@@ -49,6 +56,7 @@ function transaction(db: any, run: (guard: Guard) => Promise<void>, options: Lib
     patches.require(db._engineConfig !== undefined, UNKNOWN_SCHEMA);
     const connect = (gate: StatementGate): object => {
       if (client !== db) intercept(client, { _executeRequest: requestThrough(gate) });
+      if (tx._executeRequest !== client._executeRequest) patches.foundBypass(WRAPPER);
       return tx;
     };
     const rollbackCodes = [...MYSQL_ROLLBACKS, WRITE_CONFLICT];

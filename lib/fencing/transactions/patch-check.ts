@@ -5,10 +5,18 @@ const LATE_STATEMENTS =
   'fencedTransaction() no longer refuses each statement that comes after the end of its work, or after a COMMIT or ROLLBACK of the work. ' +
   'Such a statement can run without the claim.';
 
+/** The sentences of a warning before and after its effect. */
+export interface Explanation {
+  readonly cause: string;
+  readonly remedy: string;
+}
+
 const warnings = new Set<string>();
 
 /** Warns once in each process if a library has changed a private member that the guard of a transaction needs. */
 export class PatchCheck {
+  #bypass: Explanation | undefined;
+
   /**
    * @param isReal false for a mock, which has only the members that its test calls. A member that applications rarely
    * use distinguishes the two.
@@ -24,18 +32,27 @@ export class PatchCheck {
     if (isMet || !this.isReal) return;
     if (warnings.has(packageName + effect)) return;
     warnings.add(packageName + effect);
-    const version = findVersion(packageName);
-    process.emitWarning(
-      `This version of ${packageName}${version ? ` (${version})` : ''} is not supported. ${effect} ` +
-        'Update nestjs-fenced-lock, or install an earlier version of that package.',
-      'LockOptionsWarning',
-    );
+    const { cause, remedy } = this.#bypass ?? explainByVersion(packageName);
+    process.emitWarning(`${cause} ${effect} ${remedy}`, 'LockOptionsWarning');
+  }
+
+  /** The application has bypassed a patch, so the version is not to blame if a later check fails. */
+  foundBypass(explanation: Explanation): void {
+    this.#bypass = explanation;
   }
 
   /** For the methods that the gate replaces. */
   requireMethods(target: any, names: readonly PropertyKey[]): void {
     this.require(names.every((name) => typeof target?.[name] === 'function'));
   }
+}
+
+function explainByVersion(packageName: string): Explanation {
+  const version = findVersion(packageName);
+  return {
+    cause: `This version of ${packageName}${version ? ` (${version})` : ''} is not supported.`,
+    remedy: 'Update nestjs-fenced-lock, or install an earlier version of that package.',
+  };
 }
 
 /**

@@ -24,6 +24,17 @@ describe('The warning about a changed library', () => {
   });
 });
 
+it('A wrapper of `$transaction` that is bound to the first client gets one warning, which names it', async () => {
+  using warn = jest.spyOn(process, 'emitWarning').mockReturnValue();
+  const internals = { _clientVersion: '7', _activeProvider: 'postgresql', _engineConfig: {}, _executeRequest: query };
+  const tx = { ...internals, $queryRawUnsafe: query, $executeRawUnsafe: query };
+  const db: object = { ...tx, $connect() {}, $extends: () => ({ ...db }), $transaction: passing(tx) };
+  expect(await fencedTransaction(db as any, fence, () => 'done')).toBe('done');
+  expect(warn.mock.calls).toEqual([
+    [expect.stringMatching(/^A wrapper of `\$transaction`.*pass on its `this`/), 'LockOptionsWarning'],
+  ]);
+});
+
 describe('A mock that answers the claim itself causes no warning:', () => {
   const driver = { options: { type: 'postgres' } };
   const manager = { connection: { driver }, queryRunner: { isTransactionActive: true }, query };
