@@ -483,3 +483,39 @@ describe('The search for scheduled methods', () => {
     expect(await runsOfFirstMinute()).toEqual(['every 4000 ms']);
   });
 });
+
+describe('An `@Interval` method', () => {
+  /** Returns the callback that the scheduler would give to its timer. */
+  async function startWith(period: unknown, work: () => unknown = () => undefined): Promise<() => unknown> {
+    class Poller {
+      @Interval('poll', period as number)
+      async poll(): Promise<void> {
+        await work();
+      }
+    }
+    await compile([Poller]);
+    orchestrator.mountIntervals = () => undefined;
+    await app.init();
+    return orchestrator.intervals.poll.target;
+  }
+
+  it('can be awaited by the scheduler', async () => {
+    const run = await startWith(4000, () =>
+      new Promise((resolve) => setImmediate(resolve)).then(() => runs.push('poll')),
+    );
+    await run();
+    expect(runs).toEqual(['poll']);
+  });
+
+  it.each(['1m', { minutes: 1 }])('causes a warning if its period is %j', async (period) => {
+    await startWith(period);
+    expect(warnings).toEqual([expect.stringContaining(`@nestjs/schedule ${PHRASES.unsupportedVersion}`)]);
+  });
+
+  it('knows its next time if its period comes from an environment variable', async () => {
+    let nextTime: number | undefined;
+    const run = await startWith('4000', () => (nextTime = currentTick.getStore()?.tick.nextTime));
+    await run();
+    expect([nextTime, warnings]).toEqual([Date.now() + 4000, []]);
+  });
+});
