@@ -1,10 +1,12 @@
 import { NestApplicationContext, type ModulesContainer } from '@nestjs/core';
+import { onMicroserviceOfSecondCore } from './second-core.js';
 import { warnOfVersion } from './unsupported-version.js';
 
 const UNORDERED_START =
   'Locked jobs can run on each instance or miss runs, and a leader can start before the application is ready.';
 const UNORDERED_SHUTDOWN = 'Shutdown hooks can close a database before the work under locks has ended.';
-const CALLED_BY_HAND = ' If your own code calls the lifecycle hooks of all providers, ignore this warning.';
+const OTHER_CAUSES =
+  ' A second installed copy of that package can also cause this. If your own code calls the lifecycle hooks of all providers, ignore this warning.';
 
 /** For each lifecycle hook, the protected method of the application that calls it on all modules. */
 const HOOKS = {
@@ -17,10 +19,12 @@ const HOOKS = {
 
 type Hook = keyof typeof HOOKS;
 
-/** What happens before and after one hook of all modules. If that hook fails, `after` is not called. */
+/** What happens before and after one hook of all modules. */
 export interface Phase {
   before(signal: string | undefined): unknown;
   after?(signal: string | undefined): unknown;
+  /** Called in place of `after` if the hook fails. Nest then calls no further hook. */
+  failed?(): unknown;
 }
 
 /** A property of the modules, because an `instrument` can replace the injected container by a proxy. */
@@ -28,11 +32,14 @@ const PHASES = Symbol('nestjs-fenced-lock: phases of the hooks');
 
 interface Application {
   readonly container?: { getModules?(): { readonly [PHASES]?: HookPhases } };
+  /** Closes the servers, between the last two hooks. */
+  dispose?: (...args: unknown[]) => Promise<unknown>;
 }
 
 type Caller = (this: Application, signal?: string, ...further: unknown[]) => Promise<unknown>;
+type Callers = Record<string, Caller | undefined>;
 
-const prototype = NestApplicationContext.prototype as unknown as Record<string, Caller | undefined>;
+const prototype = NestApplicationContext.prototype as unknown as Callers;
 let isPatched = false;
 
 /**
@@ -45,14 +52,17 @@ export class HookPhases {
   /** The hooks that Nest has called in their phase. */
   private readonly confirmed = new Set<Hook>();
   private readonly loggedEffects = new Set<string>();
+  private readonly watchedApplications = new WeakSet<Application>();
 
   constructor(
     modules: ModulesContainer,
     private readonly phases: Readonly<Record<Hook, Phase>>,
   ) {
     Object.assign(modules, { [PHASES]: this });
-    if (!isPatched) for (const hook of Object.keys(HOOKS)) wrapCaller(hook as Hook);
+    if (isPatched) return;
     isPatched = true;
+    wrapCallers(prototype);
+    onMicroserviceOfSecondCore((microservice) => wrapCallers(microservice as Callers));
   }
 
   /** Whether hooks of the start can have run before their phase. */
@@ -63,7 +73,9 @@ export class HookPhases {
   async run<T>(hook: Hook, callHooks: () => Promise<T>, signal: string | undefined): Promise<T> {
     await this.phases[hook].before(signal);
     this.open.push(hook);
-    const result = await callHooks().finally(() => this.open.splice(this.open.indexOf(hook), 1));
+    const result = await callHooks()
+      .finally(() => this.open.splice(this.open.indexOf(hook), 1))
+      .catch((error: unknown) => this.fail(hook, error));
     // If only a lazy module imports the lock module, it gets no hooks at all.
     if (this.confirmed.has('onModuleInit') && !this.confirmed.has(hook)) this.warnOnce(HOOKS[hook].effect);
     await this.phases[hook].after?.(signal);
@@ -77,9 +89,25 @@ export class HookPhases {
     if (this.open.includes(hook)) this.confirmed.add(hook);
     // An application can call hooks once more, as it does to start its lazy modules.
     if (this.confirmed.has(hook)) return;
-    this.warnOnce(HOOKS[hook].effect, CALLED_BY_HAND);
+    this.warnOnce(HOOKS[hook].effect, OTHER_CAUSES);
     await this.phases[hook].before(signal);
     await this.phases[hook].after?.(signal);
+  }
+
+  /** A server that fails to close ends the shutdown, so that counts as a failure of the phase before it. */
+  watchServers(application: Application): void {
+    const { dispose } = application;
+    if (!dispose || this.watchedApplications.has(application)) return;
+    this.watchedApplications.add(application);
+    application.dispose = (...args) =>
+      Promise.resolve(dispose.apply(application, args)).catch((error: unknown) =>
+        this.fail('beforeApplicationShutdown', error),
+      );
+  }
+
+  private async fail(hook: Hook, error: unknown): Promise<never> {
+    await this.phases[hook].failed?.();
+    throw error;
   }
 
   private warnOnce(effect: string, remark = ''): void {
@@ -88,11 +116,16 @@ export class HookPhases {
   }
 }
 
-function wrapCaller(hook: Hook): void {
-  const callHooks = prototype[HOOKS[hook].caller];
+function wrapCallers(owner: Callers): void {
+  for (const hook of Object.keys(HOOKS)) wrapCaller(owner, hook as Hook);
+}
+
+function wrapCaller(owner: Callers, hook: Hook): void {
+  const callHooks = owner[HOOKS[hook].caller];
   if (!callHooks) return;
-  prototype[HOOKS[hook].caller] = function (...args) {
+  owner[HOOKS[hook].caller] = function (...args) {
     const phases = this.container?.getModules?.()[PHASES];
+    if (hook === 'beforeApplicationShutdown') phases?.watchServers(this);
     return phases ? phases.run(hook, async () => callHooks.apply(this, args), args[0]) : callHooks.apply(this, args);
   };
 }

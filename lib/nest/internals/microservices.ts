@@ -1,4 +1,5 @@
 import { NestApplicationContext, type ModulesContainer } from '@nestjs/core';
+import { onMicroserviceOfSecondCore } from './second-core.js';
 import { warnOfVersion } from './unsupported-version.js';
 
 export type MessageHandler = ((...args: unknown[]) => unknown) & {
@@ -67,6 +68,7 @@ export function onMicroservice(modules: ModulesContainer, listener: Listener): v
     selectContextModule.call(this);
     if (typeof this.registerListeners === 'function') announce(this);
   };
+  onMicroserviceOfSecondCore((microservice) => announce(microservice as Context));
 }
 
 function announce(microservice: Context): void {

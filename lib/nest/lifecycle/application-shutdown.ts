@@ -3,7 +3,7 @@ import type { Server } from 'node:http';
 import { waitAtMost } from '../../common/promises.js';
 import { systemRuntime } from '../../common/runtime.js';
 import { currentTick } from '../../jobs/job.js';
-import type { Shutdown, ShutdownPhase } from '../../locks/shutdown/shutdown.js';
+import type { Shutdown } from '../../locks/shutdown/shutdown.js';
 import { OpenRequests } from '../calls/open-requests.js';
 import { findQueueJob } from '../calls/queue-jobs.js';
 import { watchExit } from './exit-warning.js';
@@ -13,8 +13,11 @@ import { closeQueueWorker, isQueueProcessor } from '../internals/queue-workers.j
 import { isStartedInWatchMode } from '../internals/watch-mode.js';
 import { LateRefusals } from './late-refusals.js';
 import { hasRouteWithOnce, lockedMethodsOf } from '../lock-explorer.js';
+import { createLogger } from '../logger.js';
 import { currentDelivery } from '../messages/delivery.js';
 import { MessageServer } from '../messages/message-server.js';
+
+const logger = createLogger('DistributedLockModule');
 
 /** `docker stop` kills a process after 10 s, and the hooks of the application need a part of that time. */
 export const DEFAULT_TIMEOUT_MS = 7000;
@@ -36,7 +39,7 @@ export class ApplicationShutdown {
   private readonly exitWatches: (() => void)[] = [];
   private readonly startup = { isRunning: false };
   private readonly lateRefusals = new LateRefusals();
-  private phase: ShutdownPhase = 'running';
+  private begun: Promise<void> | undefined;
 
   constructor(
     private readonly modules: ModulesContainer,
@@ -92,9 +95,17 @@ export class ApplicationShutdown {
     this.startup.isRunning = isStartingUp;
   }
 
-  async begin(): Promise<void> {
-    if (this.phase !== 'running') return;
-    this.phase = 'begun';
+  /** Each call waits for the same work. A failure is only logged, because the hooks of the application must still run. */
+  begin(): Promise<void> {
+    if (this.begun) return this.begun;
+    let settle!: (step: Promise<void>) => void;
+    // The promise must exist first, because a leader that steps down can close the application again.
+    this.begun = new Promise((resolve) => (settle = resolve));
+    settle(this.stopWork().catch((error: unknown) => logger.error(error)));
+    return this.begun;
+  }
+
+  private async stopWork(): Promise<void> {
     const { hasTasks } = this;
     // The next process needs the port already.
     if (hasTasks && this.isInWatchMode) this.server?.close();
@@ -104,14 +115,12 @@ export class ApplicationShutdown {
   }
 
   async drain(): Promise<void> {
-    this.phase = 'draining';
     const workers = this.hasTasks ? this.closeQueueWorkers(true) : undefined;
     await Promise.all([workers, ...[...this.timeouts.keys()].map((shutdown) => shutdown.drain())]);
   }
 
   /** @param signal the signal that has started the shutdown, after which Nest ends the process */
   async close(signal: string | undefined): Promise<void> {
-    this.phase = 'closing';
     const closed = Promise.all([...this.timeouts].map(([shutdown, timeoutMs]) => shutdown.close(timeoutMs)));
     if (signal !== undefined) this.lateRefusals.startDelaying([...this.timeouts.keys()], closed);
     await closed;
@@ -119,16 +128,12 @@ export class ApplicationShutdown {
     for (const endWatch of this.exitWatches.splice(0)) endWatch();
   }
 
-  get hasDrained(): boolean {
-    return this.phase === 'draining' || this.phase === 'closing';
+  get longestTimeoutMs(): number {
+    return Math.max(0, ...this.timeouts.values());
   }
 
   private get server(): Server | undefined {
     return this.http.httpAdapter?.getHttpServer() as Server | undefined;
-  }
-
-  private get longestTimeoutMs(): number {
-    return Math.max(0, ...this.timeouts.values());
   }
 
   private get hasTasks(): boolean {

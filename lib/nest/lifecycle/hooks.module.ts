@@ -10,14 +10,12 @@ import { wrapProcessors } from '../internals/queue-workers.js';
 import { SchedulerObserver } from '../internals/scheduler.js';
 import { checkInternals } from '../internals/startup-check.js';
 import { hasListenerWhoseErrorsEscape } from '../lock-explorer.js';
-import { createLogger } from '../logger.js';
 import { ApplicationShutdown } from './application-shutdown.js';
+import { CloseCalls } from './close-calls.js';
 import { LeaderElections } from './leader-elections.js';
 import { oncePerApplication } from './once-per-application.js';
 import { ReadyModules } from './ready-modules.js';
 import { StartupWarnings } from './startup-warnings.js';
-
-const logger = createLogger('DistributedLockModule');
 
 /** What all lock modules of an application share. */
 const SHARED = [ApplicationShutdown, ReadyModules, SchedulerObserver, LeaderElections, StartupWarnings];
@@ -44,7 +42,7 @@ export class LockHooksModule {
     @Inject(LeaderElections) elections: LeaderElections,
     @Inject(StartupWarnings) warnings: StartupWarnings,
   ) {
-    let begun: Promise<void> | undefined;
+    const closeCalls = new CloseCalls(shutdown);
     this.phases = new HookPhases(modules, {
       onModuleInit: {
         before: () => {
@@ -68,15 +66,12 @@ export class LockHooksModule {
         },
       },
       // The shutdown begins before its first hook, whichever that is, and a later hook can't overtake that step.
-      onModuleDestroy: { before: () => (begun = logFailure(shutdown.begin())) },
-      beforeApplicationShutdown: { before: () => (begun ??= logFailure(shutdown.begin())) },
+      onModuleDestroy: { before: () => closeCalls.started(), failed: () => closeCalls.failed() },
+      beforeApplicationShutdown: { before: () => shutdown.begin(), failed: () => closeCalls.failed() },
       onApplicationShutdown: {
-        before: async (signal) => {
-          await (begun ??= logFailure(shutdown.begin()));
-          // A second `close()` closes the lock store first, because a hook may have failed, and may fail again.
-          await logFailure(shutdown.hasDrained ? shutdown.close(signal) : shutdown.drain());
-        },
-        after: (signal) => logFailure(shutdown.close(signal)),
+        before: (signal) => closeCalls.reachedLastHook(signal),
+        after: (signal) => closeCalls.succeeded(signal),
+        failed: () => closeCalls.failedInLastHook(),
       },
     });
   }
@@ -100,9 +95,4 @@ export class LockHooksModule {
   onApplicationShutdown(signal?: string): Promise<void> {
     return this.phases.hookCalled('onApplicationShutdown', signal);
   }
-}
-
-/** A step of the shutdown that fails must not keep the hooks of the application from running. */
-function logFailure(step: Promise<void>): Promise<void> {
-  return step.catch((error: unknown) => logger.error(error));
 }

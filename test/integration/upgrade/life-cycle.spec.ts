@@ -25,7 +25,6 @@ const SCENARIOS: readonly ScenarioName[] = [
   'an error in beforeApplicationShutdown',
   'an error in onApplicationShutdown',
   'close() twice',
-  'close() during close()',
   'close() before init()',
   'a signal',
   'a signal in onModuleInit',
@@ -34,6 +33,28 @@ const SCENARIOS: readonly ScenarioName[] = [
   'both copies in two applications',
   'both copies in one application',
 ];
+
+/** Release 0.9.1 breaks the promise in these, so they are not compared. */
+const REPAIRED: readonly ScenarioName[] = [
+  'close() during close()',
+  'a signal and close() of a hybrid application',
+  'a microservice of a second @nestjs/core',
+];
+
+/** Their work begins during the startup, so the shutdown doesn't wait for it before `onModuleDestroy`. */
+const WORK_AT_STARTUP = /in (onModuleInit|onApplicationBootstrap)$/;
+
+/** Checks that the work of each application ends before the first hook in which a database can close. */
+function expectWorkToEndFirst(lines: readonly string[], scenario: ScenarioName): void {
+  expect(lines).toContain(scenario.startsWith('a signal') ? 'exit: SIGTERM' : 'exit: 0');
+  const hook = WORK_AT_STARTUP.test(scenario) ? 'onApplicationShutdown' : 'onModuleDestroy';
+  const ends = lines.filter((line) => line.endsWith('work ended'));
+  expect(ends).not.toEqual([]);
+  for (const end of ends) {
+    const hookOfApplication = new RegExp(`^${end.split(' ')[0]} .* ${hook},`);
+    expect(lines.slice(0, lines.indexOf(end))).not.toContainEqual(expect.stringMatching(hookOfApplication));
+  }
+}
 
 /** Returns each line that the program has noted, and how it has ended. */
 async function record(program: string, scenario: ScenarioName): Promise<string[]> {
@@ -63,8 +84,7 @@ describe.each(['of the lock file', ...onlyIfThorough(Object.keys(OTHER_VERSIONS)
     const [release, today] = await Promise.all(
       [programs.release, programs.today].map((each) => record(each[kind], scenario)),
     );
-    expect(release).toContain(scenario.startsWith('a signal') ? 'exit: SIGTERM' : 'exit: 0');
-    expect(release).toContainEqual(expect.stringContaining('work ended'));
+    expectWorkToEndFirst(today!, scenario);
     expect(today).toEqual(release);
   }
 
@@ -72,5 +92,12 @@ describe.each(['of the lock file', ...onlyIfThorough(Object.keys(OTHER_VERSIONS)
     compare('modules', scenario),
   );
 
-  it('they also equal them in a minified bundle', () => compare('bundle', 'a hybrid application'));
+  it.each(REPAIRED)('the work ends first, and the lock store closes once, for %s', async (scenario) => {
+    const lines = await record(programs.today.modules, scenario);
+    expectWorkToEndFirst(lines, scenario);
+    expect(lines.filter((line) => /^(warning|error|store closed)|Error$/.test(line))).toEqual(['store closed']);
+  });
+
+  it('the start and the shutdown also equal those of the last release in a minified bundle', () =>
+    compare('bundle', 'a hybrid application'));
 });

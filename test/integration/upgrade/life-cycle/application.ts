@@ -1,6 +1,7 @@
 import { Controller, Get, Module, type DynamicModule, type LoggerService, type Type } from '@nestjs/common';
 import { Interval, ScheduleModule } from '@nestjs/schedule';
 import type * as Locks from 'nestjs-fenced-lock';
+import { EventEmitter, once } from 'node:events';
 import { writeSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 
@@ -26,8 +27,15 @@ export function noteOutcome(name: string, promise: Promise<unknown>): Promise<vo
   );
 }
 
+const shutdowns = new EventEmitter();
+
+/** Resolves when the next shutdown begins to wait for locked work. */
+export function shutdownWaits(): Promise<unknown> {
+  return once(shutdowns, 'waits');
+}
+
 export const logger: LoggerService = {
-  log: () => undefined,
+  log: (message) => String(message).startsWith('Waiting up to') && shutdowns.emit('waits'),
   // Nest 10 logs that warning if the machine is busy.
   warn: (message) => /ms to serialize/.test(message) || note(`warning: ${String(message)}`),
   error: (message) => note(`error: ${String(message)}`),
@@ -43,8 +51,8 @@ export interface Options {
 
 export interface Application {
   readonly module: Type;
-  /** Resolves when a locked call has begun, which ends 300 ms later. */
-  startWork(): Promise<void>;
+  /** Resolves when a locked call has begun, which outlasts `until`. By default, that is the start of a shutdown. */
+  startWork(until?: Promise<unknown>): Promise<void>;
   /** Resolves when the scheduler has called a locked method. */
   readonly jobHasRun: Promise<void>;
 }
@@ -54,6 +62,7 @@ export function defineApplication(locks: typeof Locks, options: Options = {}): A
   const { name = 'main', inHook, hasScheduler = true } = options;
   const manager = { manager: name };
   const instances: Work[] = [];
+  let hookCalls = 0;
   let onJob: () => void;
 
   class Store extends locks.MemoryStore {
@@ -69,9 +78,11 @@ export function defineApplication(locks: typeof Locks, options: Options = {}): A
     }
 
     @locks.WithLock('work', manager)
-    async run(onStart: () => void): Promise<void> {
+    async run(onStart: () => void, until: Promise<unknown>): Promise<void> {
       onStart();
-      await sleep(300);
+      await until;
+      // A shutdown that doesn't wait gets the time to show that.
+      await sleep(100);
       note(`${name} work ended`);
     }
 
@@ -95,7 +106,7 @@ export function defineApplication(locks: typeof Locks, options: Options = {}): A
     @locks.WithLock('route', manager)
     async get(): Promise<void> {
       process.emit('message', 'request', undefined);
-      await sleep(500);
+      await once(shutdowns, 'work settled');
       note(`${name} request ended`);
     }
   }
@@ -103,13 +114,13 @@ export function defineApplication(locks: typeof Locks, options: Options = {}): A
   /** Its provider comes from a factory, so that Nest can't inject the lock manager. */
   function moduleWithHooks(place: string, metadata: Omit<DynamicModule, 'module'> = {}): DynamicModule {
     class Hooks {
-      // Before Nest 12, a second `close()` runs its hooks beside those of the first, so each hook has its own key.
-      @locks.WithLock(`{0} of ${place}`, manager)
-      async call(_hook: Hook): Promise<void> {}
+      // Before Nest 12, a second `close()` runs its hooks beside those of the first, so each call has its own key.
+      @locks.WithLock('hook {0}', manager)
+      async call(_id: number): Promise<void> {}
     }
     for (const hook of HOOKS) {
       async function run(this: Hooks, signal = 'no signal'): Promise<void> {
-        await noteOutcome(`${name} ${place} ${hook}, ${signal}, locked call`, this.call(hook));
+        await noteOutcome(`${name} ${place} ${hook}, ${signal}, locked call`, this.call(hookCalls++));
         if (place === 'feature') await inHook?.(hook);
       }
       Object.assign(Hooks.prototype, { [hook]: run });
@@ -142,7 +153,10 @@ export function defineApplication(locks: typeof Locks, options: Options = {}): A
 
   return {
     module: Root,
-    startWork: () => new Promise((resolve) => void noteOutcome(`${name} work`, instances[0]!.run(resolve))),
+    startWork: (until = shutdownWaits()) =>
+      new Promise((resolve) => {
+        void noteOutcome(`${name} work`, instances[0]!.run(resolve, until)).then(() => shutdowns.emit('work settled'));
+      }),
     jobHasRun: new Promise((resolve) => (onJob = resolve)),
   };
 }

@@ -1,14 +1,15 @@
 import 'reflect-metadata';
 import { Logger, Module, type INestApplicationContext } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import { Transport } from '@nestjs/microservices';
+import { NestMicroservice, Transport } from '@nestjs/microservices';
 import { ExpressAdapter } from '@nestjs/platform-express';
 import { Test } from '@nestjs/testing';
 import * as locks from 'nestjs-fenced-lock';
 import { once } from 'node:events';
 import { createRequire } from 'node:module';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { defineApplication, logger, note, noteOutcome } from './application.js';
+import { defineApplication, logger, note, noteOutcome, shutdownWaits } from './application.js';
 import type { Application, Hook, Options } from './application.js';
 
 // Arguments: the name of a scenario, and a free port.
@@ -52,6 +53,13 @@ async function twoApplications(first: Application, second: Application): Promise
   await closeDuringWork(apps[1]!, second);
 }
 
+async function closeMicroservice(): Promise<void> {
+  const application = define();
+  const app = await NestFactory.createMicroservice(application.module, { ...TCP, ...NEST_OPTIONS });
+  await app.listen();
+  await closeDuringWork(app, application);
+}
+
 function throwingIn(failing: Hook): Scenario {
   return async () => {
     const application = define({
@@ -62,7 +70,8 @@ function throwingIn(failing: Hook): Scenario {
     });
     const app = await createHttp(application);
     await noteOutcome('init', app.init());
-    await application.startWork();
+    // After a failed start, some versions of Nest reject `close()` before the shutdown begins.
+    await application.startWork(Promise.resolve());
     await noteOutcome('close', app.close());
     await noteOutcome('second close', app.close());
   };
@@ -73,7 +82,7 @@ function signalIn(interrupted: Hook): Scenario {
     const application: Application = define({
       async inHook(hook) {
         if (hook !== interrupted) return;
-        await application.startWork();
+        await application.startWork(once(process, 'SIGTERM'));
         process.kill(process.pid, 'SIGTERM');
         await sleep(1000);
       },
@@ -104,12 +113,7 @@ const SCENARIOS = {
     await app.listen(0, '127.0.0.1');
     await closeDuringWork(app, application);
   },
-  async 'a microservice'() {
-    const application = define();
-    const app = await NestFactory.createMicroservice(application.module, { ...TCP, ...NEST_OPTIONS });
-    await app.listen();
-    await closeDuringWork(app, application);
-  },
+  'a microservice': closeMicroservice,
   async 'a microservice that is only initialized'() {
     const application = define({ hasScheduler: false });
     const app = await NestFactory.createMicroservice(application.module, { ...TCP, ...NEST_OPTIONS });
@@ -147,7 +151,26 @@ const SCENARIOS = {
     const application = define();
     const app = await createContext(application);
     await application.startWork();
-    await noteOutcome('both calls', Promise.all([app.close(), sleep(100).then(() => app.close())]));
+    await noteOutcome('both calls', Promise.all([app.close(), shutdownWaits().then(() => app.close())]));
+  },
+  async 'a signal and close() of a hybrid application'() {
+    const application = define();
+    const app = await createHttp(application);
+    app.connectMicroservice(TCP);
+    await app.enableShutdownHooks().startAllMicroservices();
+    await app.listen(0, '127.0.0.1');
+    process.once('SIGTERM', () => void app.close());
+    await application.startWork();
+    await sendSignal();
+  },
+  async 'a microservice of a second @nestjs/core'() {
+    // The query makes Node load the file again. Before Nest 12, the file is CommonJS, which has a further cache.
+    const require = createRequire(process.argv[1]!);
+    const file = join(require.resolve('@nestjs/core'), '../nest-application-context.js');
+    delete require.cache[file];
+    const { NestApplicationContext } = await import(`${file}?second`);
+    Object.setPrototypeOf(NestMicroservice.prototype, NestApplicationContext.prototype);
+    await closeMicroservice();
   },
   async 'close() before init()'() {
     const application = define();

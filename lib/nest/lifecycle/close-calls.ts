@@ -1,0 +1,81 @@
+import { systemRuntime } from '../../common/runtime.js';
+import { createLogger } from '../logger.js';
+import { DEFAULT_TIMEOUT_MS, type ApplicationShutdown } from './application-shutdown.js';
+
+const logger = createLogger('DistributedLockModule');
+
+/**
+ * Follows the calls of `close()` of one application, and closes the lock store when the last of them has settled. Before
+ * Nest 12, a signal and each call run the hooks side by side, and can overtake each other. No call waits for another
+ * one, because a hook of that one may be awaiting it.
+ */
+export class CloseCalls {
+  #running = 0;
+  /**
+   * - `single`: if the call fails, the store stays open for the hooks of a further attempt.
+   * - `last hook failed`: a further attempt closes the store before that hook, which may fail again.
+   * - `overlapping`: the last call closes the store, even if it fails.
+   * - `closing`: the last step of the shutdown has begun.
+   */
+  #state: 'single' | 'last hook failed' | 'overlapping' | 'closing' = 'single';
+  #signal: string | undefined;
+  #cancelLimit: (() => void) | undefined;
+
+  constructor(private readonly shutdown: ApplicationShutdown) {}
+
+  started(): Promise<void> {
+    this.#running++;
+    if (this.#running > 1 && this.#state !== 'closing') this.#state = 'overlapping';
+    return this.shutdown.begin();
+  }
+
+  async reachedLastHook(signal: string | undefined): Promise<void> {
+    this.#signal ??= signal;
+    await this.shutdown.begin();
+    if (this.#state === 'last hook failed' || this.#state === 'closing') await this.#closeStore();
+    else await logFailure(this.shutdown.drain());
+  }
+
+  async succeeded(signal: string | undefined): Promise<void> {
+    this.#running--;
+    if (this.#running <= 0 || endsProcess(signal)) return this.#closeStore();
+    this.#limitOtherCalls();
+    // The caller may end the process next.
+    await logFailure(this.shutdown.drain());
+    if (this.#state === 'closing') await this.#closeStore();
+  }
+
+  async failed(): Promise<void> {
+    this.#running--;
+    if (this.#running <= 0 && this.#state === 'overlapping') await this.#closeStore();
+  }
+
+  failedInLastHook(): Promise<void> {
+    if (this.#state === 'single') this.#state = 'last hook failed';
+    this.#limitOtherCalls();
+    return this.failed();
+  }
+
+  /** A hook that runs twice may never settle, as when it awaits a past event. The store would keep the process alive. */
+  #limitOtherCalls(): void {
+    if (this.#state !== 'overlapping') return;
+    const limitMs = Math.max(DEFAULT_TIMEOUT_MS, this.shutdown.longestTimeoutMs);
+    this.#cancelLimit ??= systemRuntime.timers.start(() => void this.#closeStore(), limitMs);
+  }
+
+  #closeStore(): Promise<void> {
+    this.#state = 'closing';
+    this.#cancelLimit?.();
+    return logFailure(this.shutdown.close(this.#signal));
+  }
+}
+
+/** After its last hook, Nest removes its listener, and sends the signal again. Only a further listener prevents the exit. */
+function endsProcess(signal: string | undefined): boolean {
+  return signal !== undefined && process.listenerCount(signal) <= 1;
+}
+
+/** A step of the shutdown that fails must not keep the hooks of the application from running. */
+function logFailure(step: Promise<void>): Promise<void> {
+  return step.catch((error: unknown) => logger.error(error));
+}
