@@ -33,7 +33,7 @@ export class EncodedKeys {
       this.#templatesWithWarning.add(encoded.template);
       this.warn(
         `The key ${quote(plainKey)} doesn't exclude the template '${encoded.template}', which encodes separators in its values and locks ${quote(encoded.key)}. ` +
-          'If both protect the same data, use the template in both places, or replace it with a key function. ' +
+          'If both protect the same data, replace the template with a key function, which encodes nothing. ' +
           "A key that changes loses its completion markers, and doesn't exclude its old form during the deploy.",
       );
     }
