@@ -60,7 +60,7 @@ const except = (pattern) => `!${pattern}`;
 /** They let days pass on a simulated clock, or start many applications. */
 const SLOW_UNIT = [
   'unit/jobs/**/{contract,job-advice,job-archive,long-runs,recovery,scheduled-run,scheduled-times}',
-  'unit/jobs/{catch-up,given-up-runs,not-done,retry-range,monitoring/disabled-jobs,monitoring/job-monitor,monitoring/owed-times,reporting/restarting-runs}',
+  'unit/jobs/{catch-up,given-up-runs,not-done,retry-range,monitoring/disabled-jobs,monitoring/job-monitor,monitoring/owed-times,reporting/restarting-runs,running/late-loop}',
   'unit/nest/scheduler',
 ];
 const MAIN_STORES = [

@@ -80,10 +80,10 @@ export class FailedCalls {
     if (!job || !isSettledAsFailed(job.record, time)) return undefined;
     const completed = await this.#readCompleted();
     if (completed.size === 0 || [...completed.values()].includes(false)) return undefined;
-    // The loop of another instance can have further tenants, and a full log can have dropped their failures.
+    // The loop of another instance can make further calls, and a full log can have dropped their failures.
     const problems = job.events.filter(({ type, at }) => (type === 'failed' || type === 'lost') && at >= time);
-    const hasOtherTenant = problems.some(({ run }) => run?.scheduledAt === time && !completed.has(run.key));
-    if (hasOtherTenant || problems.length >= MAX_LOG_ENTRIES) return undefined;
+    const hasFailedCall = problems.some(({ run }) => run?.scheduledAt === time);
+    if (hasFailedCall || problems.length >= MAX_LOG_ENTRIES) return undefined;
     return (record, now) => settledLoopCompleted(record, time, now);
   }
 

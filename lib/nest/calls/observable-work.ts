@@ -93,10 +93,10 @@ export class ObservableWork implements Unsubscribable {
     const ended = Promise.allSettled([this.outcome]);
     if (this.#state === 'abandoned' || this.#state === 'stopping') {
       await ended;
-      return;
+    } else if (this.#hasRunningPromise) {
+      await waitAtMost(this.#runtime, LONGEST_WAIT_MS, ended);
+      if (this.#state !== 'ended') this.#warnOfLongWait();
     }
-    await waitAtMost(this.#runtime, LONGEST_WAIT_MS, ended);
-    if (this.#state !== 'ended') this.#warnOfLongWait();
   }
 
   #onValue(value: unknown): void {

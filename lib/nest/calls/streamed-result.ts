@@ -4,9 +4,12 @@ import { afterPromises } from '../../common/runtime.js';
 import { leaveUndone } from '../../locks/holding/held-lock.js';
 import type { Lock } from '../../locks/lock.js';
 import { isServerSentEvents } from '../internals/handler-metadata.js';
-import { roleOf } from '../method-role.js';
+import type { LockedMethod } from '../locked-method.js';
+import { logger } from './logger.js';
 import type { MethodCall } from './method-call.js';
 import { ObservableWork } from './observable-work.js';
+
+const methodsWithWarning = new WeakSet<LockedMethod>();
 
 /**
  * The result of a route handler, which Nest reads after the handler has returned. The code of an Observable or a
@@ -37,12 +40,22 @@ export class StreamedResult {
       // Nest ends an event stream with the status 200, even after an error or a disconnect.
       if (!this.#hasSentAllEvents) leaveUndone(this.lock);
     } else {
-      // If the client had left before the handler returned, Nest has yet to subscribe.
+      // If the client had left before the handler returned, Nest may have yet to subscribe.
       await new Promise<void>(afterPromises);
-      // Newer versions never do, but a promise can be running. A decorator around the handler may still subscribe.
-      if (!this.#work && !roleOf(this.call.method).isWrapped) this.value.subscribe().unsubscribe();
-      await this.#work?.outlastClient();
+      if (this.#work) await this.#work.outlastClient();
+      else this.#warnOfMissingSubscription();
     }
+  }
+
+  /** Only a subscription shows whether a promise is running, but it would start work that Nest has dropped. */
+  #warnOfMissingSubscription(): void {
+    const { method, instanceName } = this.call;
+    if (methodsWithWarning.has(method)) return;
+    methodsWithWarning.add(method);
+    logger.warn(
+      `${instanceName} has returned an Observable after its request had ended, so its lock is released. If it has started a promise, as with ` +
+        '`from(promise)`, that runs without the lock. Await the promise, or declare the return type Observable<…> without `async`.',
+    );
   }
 
   #bindObservable(values: Observable<unknown>): Observable<unknown> {

@@ -2,7 +2,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/glob
 import { LockManager } from 'nestjs-fenced-lock';
 import { Readable } from 'node:stream';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { from, startWith, Subject } from 'rxjs';
+import { defer, from, startWith, Subject } from 'rxjs';
 import { deferred } from './deferred.js';
 import { startApplication, type Caller, type EndingsApplication, type Handler } from './endings-application.js';
 
@@ -240,17 +240,19 @@ describe.each(HTTP)('An async route on %s that resolves with an Observable', (ca
     expect((await response).status).toBe(408);
   });
 
-  it('keeps its key for a promise that starts after its client has left', async () => {
-    const [read, write] = [deferred(), deferred()];
-    const { begun, locks } = await start(() => read.promise.then(() => from(write.promise)));
-    const disconnect = application.call('pay');
+  it('warns, and starts no work, if an interceptor has given up before that', async () => {
+    const read = deferred();
+    const events: string[] = [];
+    const { begun } = await start(() => read.promise.then(() => defer(async () => events.push('written'))));
+    application.app.useLogger({ log() {}, error() {}, warn: (message: string) => events.push(message) });
+    const response = fetch(`${await application.app.getUrl()}/pay`, { headers: { connection: 'close' } });
     await begun;
-    await disconnect();
+    application.timeOut();
+    await response;
     read.resolve();
     await letServerReact();
-    expect(await locks.isLocked('pay')).toBe(true);
-    write.resolve();
-    await letServerReact();
-    expect(await locks.isLocked('pay')).toBe(false);
+    expect(events.filter((event) => /^(written|Payments)/.test(event))).toEqual([
+      expect.stringContaining('after its request had ended'),
+    ]);
   });
 });

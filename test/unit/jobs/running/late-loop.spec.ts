@@ -36,4 +36,21 @@ describe('A loop that throws on one instance, and ends on another after its next
     const { notDone = [] } = await invoices.status();
     expect(notDone.map(({ result }) => result)).toEqual(results);
   });
+
+  it('stays failed if a second call with the same key has failed on the first instance', async () => {
+    let calls = 0;
+    const work = () => {
+      if (++calls === 2) throw new Error('The card was declined.');
+    };
+    const settings = { schedule: '*/20 * * * *', options: { catchUp: '10m' as const }, work };
+    await invoices.startLoop((bill) => bill('a').then(() => bill('a')), settings);
+    const slowLoop = async (bill: Call) => {
+      await sleep(2000);
+      await bill('a');
+      if (isFirstRun()) await sleep(PERIOD_MS + 300_000);
+    };
+    await invoices.startLoop(slowLoop, settings);
+    await passUntil(DUE, PERIOD_MS + 400_000);
+    expect((await invoices.status()).notDone).toMatchObject([{ result: 'failed' }]);
+  });
 });

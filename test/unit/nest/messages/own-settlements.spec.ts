@@ -1,5 +1,5 @@
-import { describe, expect, it } from '@jest/globals';
-import { Controller, UseInterceptors, type NestInterceptor } from '@nestjs/common';
+import { describe, expect, it, jest } from '@jest/globals';
+import { Controller, Logger, UseInterceptors, type NestInterceptor } from '@nestjs/common';
 import { Ctx, EventPattern, type RmqContext } from '@nestjs/microservices';
 import { LockManager, WithLock } from 'nestjs-fenced-lock';
 import { AsyncResource } from 'node:async_hooks';
@@ -13,6 +13,7 @@ const ack: Settle = (channel, message) => channel.ack(message);
 const nack: Settle = (channel, message) => channel.nack(message);
 const nackAll: Settle = (channel) => channel.nackAll();
 const disconnect: Settle = (channel) => channel.disconnect();
+const UNKNOWN_RETURN = expect.stringMatching(/rejected the message of Orders\.bill.*async service/);
 const OTHER_MESSAGE = { fields: { deliveryTag: 2 } };
 
 const settle = (context: RmqContext, step: Settle) => step(context.getChannelRef(), context.getMessage());
@@ -50,7 +51,6 @@ describe.each(['async', 'observable'])('A handler for RabbitMQ with `once` (%s)'
     ['nack', nack],
     ['reject', (channel, message) => channel.reject(message, false)],
     ['nackAll', nackAll],
-    ['a callback that has another async context', AsyncResource.bind(nack)],
     ['a copy of the message', (channel, message) => channel.nack({ ...message })],
     ['a batch up to a later message', (channel) => channel.nack(OTHER_MESSAGE, true)],
   ])('leaves no marker if it gives its message back with %s', async (_, giveBack) => {
@@ -69,7 +69,15 @@ describe.each(['async', 'observable'])('A handler for RabbitMQ with `once` (%s)'
   });
 
   it('leaves its marker if an interceptor gives the message back after the work', async () => {
+    using warn = jest.spyOn(Logger.prototype, 'warn').mockReturnValue();
     expect(await isDoneAfter([], nack)).toBe(true);
+    expect(warn).not.toHaveBeenCalledWith(UNKNOWN_RETURN);
+  });
+
+  it('leaves its marker, but warns, if code with another async context gives the message back', async () => {
+    using warn = jest.spyOn(Logger.prototype, 'warn').mockReturnValue();
+    expect(await isDoneAfter([AsyncResource.bind(nack)])).toBe(true);
+    expect(warn).toHaveBeenCalledWith(UNKNOWN_RETURN);
   });
 });
 
