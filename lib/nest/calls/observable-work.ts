@@ -7,8 +7,10 @@ import { systemRuntime, type Runtime } from '../../common/runtime.js';
 import { HeldLock } from '../../locks/holding/held-lock.js';
 import type { Lock } from '../../locks/lock.js';
 import { isMessageHandler, isResolver } from '../internals/handler-metadata.js';
-import { lacksTeardown, partsOf, watchClosedSubscriber } from '../internals/subscriptions.js';
+import { hasOwnTeardown, lacksTeardown, partsOf, watchClosedSubscriber } from '../internals/subscriptions.js';
+import { isUnaryCall } from '../internals/transports/grpc.js';
 import type { LockedMethod } from '../locked-method.js';
+import { currentDelivery } from '../messages/delivery.js';
 import { logger } from './logger.js';
 import type { MethodCall } from './method-call.js';
 
@@ -43,6 +45,8 @@ export class ObservableWork implements Unsubscribable {
   readonly #limits = new Subscription();
   /** Undefined for a call that shares the lock of an outer call. */
   readonly #ownLock: HeldLock | undefined;
+  /** Such a call gets the first value as its answer, and Nest unsubscribes a moment later. */
+  readonly #isUnaryGrpcCall = isUnaryCall(currentDelivery()?.args ?? []);
   #state: State = 'starting';
   #lastValue: unknown;
   #resolve!: (lastValue: unknown) => void;
@@ -138,17 +142,18 @@ export class ObservableWork implements Unsubscribable {
       this.#cancel();
     });
     this.#limits.add(this.#runtime.timers.start(giveUp, LONGEST_WAIT_MS));
+    // The teardown may abort the promise, whose error is then no failure.
+    if (this.#canAbortPromise && !this.#mustComplete) void this.#stop(() => undefined).then(() => this.#cancel());
   }
 
   /** Starts no further step, and resolves when the running ones have ended, such as the other promises of `mergeMap`. */
-  async #stop(): Promise<void> {
+  async #stop(onError = (error: unknown): void => this.#logError(error)): Promise<void> {
     this.#state = 'stopping';
     const subscribers = partsOf(this.#source).filter(lacksTeardown);
     const innerOutcomes = this.#innerWork.map(({ outcome }) => outcome);
     this.#unsubscribeFromSource();
     const steps = subscribers.map(
-      (subscriber) =>
-        new Promise<void>((resolve) => watchClosedSubscriber(subscriber, resolve, (error) => this.#logError(error))),
+      (subscriber) => new Promise<void>((resolve) => watchClosedSubscriber(subscriber, resolve, onError)),
     );
     await Promise.allSettled([...steps, ...innerOutcomes]);
   }
@@ -162,7 +167,7 @@ export class ObservableWork implements Unsubscribable {
   /** The client of a handler asks again. But the caller of a service may have been saving the value as its result. */
   #cancelAfterValue(): void {
     const { handler } = this.call;
-    if (isMessageHandler(handler) || isResolver(handler)) return this.#cancel();
+    if ((isMessageHandler(handler) && !this.#isUnaryGrpcCall) || isResolver(handler)) return this.#cancel();
     if (this.#ownLock?.awaitsMark) this.#warnOfMarker();
     this.#succeed();
     this.#ownLock?.abortRemainingWork(CALLER_HAS_LEFT);
@@ -199,7 +204,20 @@ export class ObservableWork implements Unsubscribable {
   }
 
   get #hasRunningPromise(): boolean {
-    return partsOf(this.#source).some(lacksTeardown) || this.#innerWork.some((inner) => inner.#hasRunningPromise);
+    return this.#waitsForPromise(this.#source);
+  }
+
+  #waitsForPromise(subscription: object): boolean {
+    return partsOf(subscription).some((part) =>
+      part instanceof ObservableWork ? part.#hasRunningPromise : lacksTeardown(part),
+    );
+  }
+
+  /** Whether the application has put its own teardown after a running promise. */
+  get #canAbortPromise(): boolean {
+    return partsOf(this.#source).some((part) =>
+      part instanceof ObservableWork ? part.#canAbortPromise : hasOwnTeardown(part) && this.#waitsForPromise(part),
+    );
   }
 
   /** Work with `once` that stopped at a value would get its marker, although steps are missing. */

@@ -6,7 +6,7 @@ import { DistributedLockModule, LockManager, MemoryStore, WithLock } from 'nestj
 import { FaultyStore } from 'nestjs-fenced-lock/testing';
 import { once } from 'node:events';
 import type { Readable } from 'node:stream';
-import { defer, lastValueFrom, map, Observable, Subject, toArray } from 'rxjs';
+import { BehaviorSubject, defer, lastValueFrom, map, Observable, Subject, toArray } from 'rxjs';
 import { freePort } from '../../support/servers/free-port.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 import { deferred } from '../nest/deferred.js';
@@ -31,6 +31,12 @@ class Payments {
     this.started.resolve();
     await this.mayEnd.promise;
     return order;
+  }
+
+  @GrpcMethod('Payments')
+  @WithLock('refunded', { once: 'refund' })
+  refund(order: Order): Observable<Order> {
+    return new BehaviorSubject(order);
   }
 
   @GrpcMethod('Payments')
@@ -93,6 +99,12 @@ describe('A locked gRPC method', () => {
     expect(await charge({ id: 'declined' })).toBe('UNKNOWN');
     store.fail('acquire', 'reject');
     expect(await charge({ id: 'free' })).toBe('UNAVAILABLE');
+  });
+
+  it('is done with its only answer, even if its Observable stays open', async () => {
+    const { client, other } = await start();
+    expect(await new Promise((resolve) => void client['refund']!({ id: 'A' }, toCallback(resolve)))).toBe('A');
+    expect(await other.withLock('refunded', { wait: '1m' }, () => other.isDone('refunded', 'refund'))).toBe(true);
   });
 
   it('completes the promise behind its Observable under the lock if the client cancels', async () => {

@@ -82,6 +82,12 @@ describe('A locked Observable whose caller leaves while a promise runs', () => {
     ['forkJoin', () => rx.forkJoin([step(), request(10)]), 1],
     ['parallel promises', () => rx.of(200, 1000, 600, 5000).pipe(rx.mergeMap((ms) => step(ms), 3)), 3],
     ['a promise beside a progress report', () => rx.merge(step(), request(500)), 1],
+    ['a promise after `zip`', () => rx.zip(step(500)).pipe(rx.concatMap(() => step(500))), 2],
+    [
+      'a promise after another locked Observable',
+      () => locked(() => rx.from(step(500)), {}, 'inner').pipe(rx.mergeMap(() => step(500))),
+      2,
+    ],
     ['an async iterator', () => rx.from(endlessSteps()), 1],
     ['another locked Observable', () => locked(() => rx.from(step()), {}, 'inner'), 1],
     ['a locked Observable with the same key', () => locked(() => rx.from(step()), { reentrant: true }), 1],
@@ -167,6 +173,37 @@ describe('A locked Observable whose caller leaves while a promise runs', () => {
     await expectBusyFor(9500);
     await closed;
     expect([startedSteps, signal.aborted, await setup.memory.isDone('account', 'pay')]).toEqual([1, true, false]);
+  });
+});
+
+describe('A locked Observable with its own teardown, whose caller leaves while a promise runs', () => {
+  const withFinalize = (values: Observable<unknown>, teardown: () => void) => values.pipe(rx.finalize(teardown));
+  const twoSteps = () => rx.from(step()).pipe(rx.concatMap(() => step()));
+
+  it.each<[string, typeof withFinalize]>([
+    ['`finalize`', withFinalize],
+    ['a constructor', (values, teardown) => new Observable((subscriber) => (values.subscribe(subscriber), teardown))],
+    ['another locked Observable', (values, teardown) => locked(() => withFinalize(values, teardown), {}, 'inner')],
+  ])('can abort that promise in %s', async (_, addTeardown) => {
+    let abort!: (error: Error) => void;
+    const download = rx.from(new Promise((_resolve, reject) => (abort = reject))).pipe(rx.map(String));
+    const source = () => addTeardown(download, () => abort(new Error('Aborted.')));
+    await leaveAfter(100, locked(source));
+    expect([await isBusy(), signal.aborted, logs]).toEqual([false, true, []]);
+  });
+
+  it('keeps its key for a promise that runs on, and starts no further step', async () => {
+    const source = () => withFinalize(twoSteps(), jest.fn());
+    await leaveAfter(100, locked(source));
+    await expectBusyFor(900);
+    expect([startedSteps, logs]).toEqual([1, []]);
+  });
+
+  it('completes work with `once`', async () => {
+    const source = () => withFinalize(twoSteps(), jest.fn());
+    await leaveAfter(100, locked(source, ONCE));
+    await expectBusyFor(1900);
+    expect([await isDone(), logs]).toEqual([true, []]);
   });
 });
 
