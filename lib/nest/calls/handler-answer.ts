@@ -1,4 +1,6 @@
+import { HttpException } from '@nestjs/common';
 import type { ServerResponse } from 'node:http';
+import { FIRST_ERROR_STATUS } from './handler-status.js';
 import { isStream, isWebResponse } from './streams.js';
 
 type Method = (...args: unknown[]) => unknown;
@@ -40,7 +42,7 @@ export class HandlerAnswer {
   watchFastifyReply(reply: object): void {
     this.#watch(reply, 'callNotFound', () => 'error');
     this.#watch(reply, 'send', ([body]) => {
-      if (body instanceof Error) return 'error';
+      if (body instanceof Error) return isRedirect(body) ? 'none' : 'error';
       const canBePiped = typeof (body as { readonly pipe?: unknown } | null | undefined)?.pipe === 'function';
       return canBePiped || isStream(body) || isWebResponse(body) ? 'streaming' : 'whole';
     });
@@ -50,7 +52,7 @@ export class HandlerAnswer {
   watchNext(next: Method): Method {
     return (...args) => {
       const [error] = args;
-      if (error && error !== 'route' && error !== 'router') this.#record('error');
+      if (error && error !== 'route' && error !== 'router' && !isRedirect(error)) this.#record('error');
       return next(...args);
     };
   }
@@ -79,4 +81,9 @@ export class HandlerAnswer {
     if (this.#answer === 'none') this.#answer = answer;
     else if (this.#answer === 'streaming') this.#answer = answer === 'whole' ? 'streamed' : answer;
   }
+}
+
+/** An application can pass a redirect to its exception filter. */
+export function isRedirect(error: unknown): boolean {
+  return error instanceof HttpException && error.getStatus() < FIRST_ERROR_STATUS;
 }

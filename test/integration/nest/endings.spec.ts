@@ -1,4 +1,5 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
+import { HttpException } from '@nestjs/common';
 import { LockManager } from 'nestjs-fenced-lock';
 import { Readable } from 'node:stream';
 import { setImmediate as nextTurn } from 'node:timers/promises';
@@ -25,6 +26,7 @@ const HTTP: Caller[] = ['Express', 'Fastify'];
 const REQUESTS: Caller[] = [...HTTP, 'gateway', 'TCP', 'GraphQL'];
 
 const declined = () => new Error('Declined.');
+const redirect = () => new HttpException('See the receipt.', 303);
 const failing = (work: Promise<string>) => work.then(() => Promise.reject(declined()));
 const withProgress = (work: Promise<string>) => from(work).pipe(startWith('started'));
 const answering = (answer: (response: any, next: any) => unknown): Pick<Ending, 'form' | 'body'> => ({
@@ -140,6 +142,13 @@ const ENDINGS: Ending[] = [
     ...answering((reply) => reply.send(declined())),
     callers: ['Fastify'],
     outcome: 'failed',
+  },
+  {
+    handler: 'passes a redirect to its exception filter',
+    ...answering((reply, next) => (reply.raw ? reply.send(redirect()) : next(redirect()))),
+    callers: HTTP,
+    behaviors: ['waits'],
+    outcome: 'done',
   },
   {
     handler: 'calls callNotFound()',
