@@ -132,12 +132,12 @@ export class ApplicationShutdown {
     return Math.max(0, ...this.timeouts.values());
   }
 
-  private get server(): Server | undefined {
-    return this.http.httpAdapter?.getHttpServer() as Server | undefined;
+  get hasTasks(): boolean {
+    return [...this.timeouts.keys()].some(({ hasTasks }) => hasTasks);
   }
 
-  private get hasTasks(): boolean {
-    return [...this.timeouts.keys()].some(({ hasTasks }) => hasTasks);
+  private get server(): Server | undefined {
+    return this.http.httpAdapter?.getHttpServer() as Server | undefined;
   }
 
   /**

@@ -7,7 +7,7 @@ const logger = createLogger('DistributedLockModule');
 /**
  * Follows the calls of `close()` of one application, and closes the lock store when the last of them has settled. Before
  * Nest 12, a signal and each call run the hooks side by side, and can overtake each other. No call waits for another
- * one, because a hook of that one may be awaiting it.
+ * one without a limit, because a hook of that one may be awaiting it.
  */
 export class CloseCalls {
   #running = 0;
@@ -20,6 +20,8 @@ export class CloseCalls {
   #state: 'single' | 'last hook failed' | 'overlapping' | 'closing' = 'single';
   #signal: string | undefined;
   #cancelLimit: (() => void) | undefined;
+  #onStoreClosed!: () => void;
+  readonly #storeClosed = new Promise<void>((resolve) => (this.#onStoreClosed = resolve));
 
   constructor(private readonly shutdown: ApplicationShutdown) {}
 
@@ -38,11 +40,7 @@ export class CloseCalls {
 
   async succeeded(signal: string | undefined): Promise<void> {
     this.#running--;
-    if (this.#running <= 0 || endsProcess(signal)) return this.#closeStore();
-    this.#limitOtherCalls();
-    // The caller may end the process next.
-    await logFailure(this.shutdown.drain());
-    if (this.#state === 'closing') await this.#closeStore();
+    await (this.#running <= 0 || endsProcess(signal) ? this.#closeStore() : this.#outlastWork());
   }
 
   async failed(): Promise<void> {
@@ -50,10 +48,17 @@ export class CloseCalls {
     if (this.#running <= 0 && this.#state === 'overlapping') await this.#closeStore();
   }
 
-  failedInLastHook(): Promise<void> {
+  async failedInLastHook(): Promise<void> {
     if (this.#state === 'single') this.#state = 'last hook failed';
+    await this.failed();
+    if (this.#state !== 'last hook failed') await this.#outlastWork();
+  }
+
+  /** The caller may end the process next. If locked calls keep arriving, only the closing of the store stops them. */
+  async #outlastWork(): Promise<void> {
     this.#limitOtherCalls();
-    return this.failed();
+    await logFailure(this.shutdown.drain());
+    if (this.#state === 'closing' || this.shutdown.hasTasks) await this.#storeClosed;
   }
 
   /** A hook that runs twice may never settle, as when it awaits a past event. The store would keep the process alive. */
@@ -63,10 +68,11 @@ export class CloseCalls {
     this.#cancelLimit ??= systemRuntime.timers.start(() => void this.#closeStore(), limitMs);
   }
 
-  #closeStore(): Promise<void> {
+  async #closeStore(): Promise<void> {
     this.#state = 'closing';
     this.#cancelLimit?.();
-    return logFailure(this.shutdown.close(this.#signal));
+    await logFailure(this.shutdown.close(this.#signal));
+    this.#onStoreClosed();
   }
 }
 

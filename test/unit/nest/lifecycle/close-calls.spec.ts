@@ -86,6 +86,20 @@ describe('If two calls of close() overlap,', () => {
     expect(await closeTwice()).toEqual(['work ended', 'closed', 'store closed', 'closed']);
   });
 
+  it.each([
+    ['succeeds', () => undefined],
+    ['fails', fail],
+  ])('neither returns while a consumer makes locked calls, if the faster last hook %s', async (_, fasterHook) => {
+    actions.onApplicationShutdown = [() => sleep(500), fasterHook];
+    const locks = app.get(LockManager);
+    let id = 0;
+    const consume = () => locks.withLock(`order:${id++}`, () => sleep(100)).catch(() => undefined);
+    const consumer = setInterval(consume, 40);
+    await eventsAfter(50);
+    expect(await closeTwice()).toEqual(['store closed', expect.any(String), expect.any(String)]);
+    clearInterval(consumer);
+  });
+
   it('the store closes after the timeout if one of them never settles', async () => {
     actions.onModuleDestroy = [hang];
     expect(await closeTwice()).toEqual(['closed']);
