@@ -17,8 +17,8 @@ export class EncodedKeys {
 
   /** Call this right before the lock is requested. Each key comes from the template at the same position. */
   templatesFilled(templates: Keys, keys: Keys): void {
-    if (typeof keys === 'string') this.#remember(templates as string, keys);
-    else keys.forEach((key, index) => this.#remember(templates[index]!, key));
+    if (typeof keys === 'string') this.#remember(templates, keys);
+    else keys.forEach((key, index) => this.#remember(templates[index], key));
     if (this.#byPlainKey.size === 0) return;
     // If a template gives exactly this key, other code may write it too.
     for (const key of toList(keys)) this.#byPlainKey.delete(key);
@@ -39,7 +39,9 @@ export class EncodedKeys {
     }
   }
 
-  #remember(template: string, key: string): void {
+  #remember(template: unknown, key: string): void {
+    // In JavaScript, a list of keys can also have a function.
+    if (typeof template !== 'string') return;
     // A percent sign in the template itself is not encoded, so such a key can't be decoded.
     if (!key.includes('%') || template.includes('%')) return;
     const plainKey = decodeURIComponent(key);

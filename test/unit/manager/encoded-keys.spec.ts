@@ -33,6 +33,13 @@ describe('A key that differs from that of a template only by its encoding', () =
     expect(setup.warnings).toEqual([expect.stringMatching(/seat:a-b-7.*'seat:\{0\}-\{1\}'.*seat:a%2Db-7.*markers/)]);
   });
 
+  it('is not assumed for a function in a list of keys', async () => {
+    const { methodWith, lock, warnings } = start();
+    await methodWith(['room:{0}', () => 'url:a%20b'] as never)(12);
+    await lock('url:a b');
+    expect(warnings).toEqual([]);
+  });
+
   it('names the right one of several templates', async () => {
     const { methodWith, lock, warnings } = start();
     await methodWith(['room:{0}', 'hour:{1}'])(12, '10:30');

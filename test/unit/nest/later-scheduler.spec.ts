@@ -512,9 +512,12 @@ describe('An `@Interval` method', () => {
     expect(warnings).toEqual([expect.stringContaining(`@nestjs/schedule ${PHRASES.unsupportedVersion}`)]);
   });
 
-  it('knows its next time if its period comes from an environment variable', async () => {
+  it.each([
+    ['comes from an environment variable', '4000'],
+    ['is the duration of a date library', { valueOf: () => 4000 }],
+  ])('knows its next time if its period %s', async (_, period) => {
     let nextTime: number | undefined;
-    const run = await startWith('4000', () => (nextTime = currentTick.getStore()?.tick.nextTime));
+    const run = await startWith(period, () => (nextTime = currentTick.getStore()?.tick.nextTime));
     await run();
     expect([nextTime, warnings]).toEqual([Date.now() + 4000, []]);
   });
