@@ -1,4 +1,4 @@
-import { defer, EMPTY, isObservable, Observable, Subscription, type Subscriber } from 'rxjs';
+import { defer, EMPTY, isObservable, Observable, type Subscriber } from 'rxjs';
 import { leaveUndone } from '../../locks/holding/held-lock.js';
 import type { Lock } from '../../locks/lock.js';
 import { isServerSentEvents } from '../internals/handler-metadata.js';
@@ -22,8 +22,7 @@ export function callAsObservable(call: MethodCall): Observable<unknown> | Promis
 function subscribe(call: MethodCall, subscriber: Subscriber<unknown>): void {
   const response = call.response;
   const controller = new AbortController();
-  // A locked Observable around this one would take a plain function for a teardown of the application.
-  subscriber.add(new Subscription(() => controller.abort()));
+  subscriber.add(() => controller.abort());
   const forward = async (lock: Lock): Promise<void> => {
     if (subscriber.closed) return leaveUndone(lock);
     const work = new ObservableWork(call, lock, subscriber);

@@ -7,7 +7,7 @@ import { systemRuntime, type Runtime } from '../../common/runtime.js';
 import { HeldLock } from '../../locks/holding/held-lock.js';
 import type { Lock } from '../../locks/lock.js';
 import { isMessageHandler, isResolver } from '../internals/handler-metadata.js';
-import { hasOwnTeardown, lacksTeardown, partsOf, watchClosedSubscriber } from '../internals/subscriptions.js';
+import { lacksTeardown, partsOf, watchClosedSubscriber } from '../internals/subscriptions.js';
 import { isUnaryCall } from '../internals/transports/grpc.js';
 import type { LockedMethod } from '../locked-method.js';
 import { currentDelivery } from '../messages/delivery.js';
@@ -17,6 +17,9 @@ import type { MethodCall } from './method-call.js';
 /** A source without a teardown may never end, and a client must not be able to keep a key busy by leaving. */
 const LONGEST_WAIT_MS = 30_000;
 
+/** What `fetch`, Node.js and axios reject with after a teardown has aborted them. */
+const ABORT_ERRORS = new Set<unknown>(['AbortError', 'CanceledError']);
+
 const CALLER_HAS_LEFT =
   'its caller has unsubscribed, so it is released. It was not lost. Stop the tasks that the work has started.';
 
@@ -25,7 +28,7 @@ const CALLER_HAS_LEFT =
  * - `waiting`: the caller waits for the first value.
  * - `passing`: the caller is receiving a value.
  * - `streaming`: the caller has received a value, and waits for more.
- * - `abandoned`: the caller has left while a promise was running, so the work goes on without it.
+ * - `abandoned`: the caller has left while a promise was running, and the work goes on because it has `once`.
  * - `stopping`: no further step starts, but promises still run.
  * - `ended`: the lock can be released.
  */
@@ -88,7 +91,7 @@ export class ObservableWork implements Unsubscribable {
   unsubscribe(): void {
     if (this.#state === 'streaming') this.#cancelAfterValue();
     if (this.#state !== 'waiting') return;
-    if (this.#hasRunningPromise) this.#abandon();
+    if (this.#hasRunningPromise) this.#outlastCaller();
     else this.#cancel();
   }
 
@@ -104,11 +107,7 @@ export class ObservableWork implements Unsubscribable {
   }
 
   #onValue(value: unknown): void {
-    if (this.#state === 'ended') return;
-    if (this.#state === 'abandoned') {
-      if (!this.#mustComplete) void this.#stop().then(() => this.#succeed());
-      return;
-    }
+    if (this.#state === 'ended' || this.#state === 'abandoned') return;
     // The caller can cause the next value while it receives one.
     const nextState = this.#state === 'passing' ? 'passing' : 'streaming';
     this.#state = 'passing';
@@ -134,26 +133,30 @@ export class ObservableWork implements Unsubscribable {
     else if (this.#state !== 'stopping') fail();
   }
 
-  #abandon(): void {
-    this.#state = 'abandoned';
+  /**
+   * Further steps stop, as they do without a lock, because the caller may repeat or replace its call. With `once`, they
+   * go on, because only complete work gets the marker that keeps a repeat from running the promise again.
+   */
+  #outlastCaller(): void {
     // Timers run outside of all requests, but the warning belongs to this one.
     const giveUp = AsyncResource.bind(() => {
       this.#warnOfLongWait();
       this.#cancel();
     });
     this.#limits.add(this.#runtime.timers.start(giveUp, LONGEST_WAIT_MS));
-    // The teardown may abort the promise, whose error is then no failure.
-    if (this.#canAbortPromise && !this.#mustComplete) void this.#stop(() => undefined).then(() => this.#cancel());
+    if (this.#hasOnce) this.#state = 'abandoned';
+    else void this.#stop().then(() => this.#succeed());
   }
 
-  /** Starts no further step, and resolves when the running ones have ended, such as the other promises of `mergeMap`. */
-  async #stop(onError = (error: unknown): void => this.#logError(error)): Promise<void> {
+  /** Starts no further step, and resolves when the running ones have ended, such as the promises of `mergeMap`. */
+  async #stop(): Promise<void> {
     this.#state = 'stopping';
     const subscribers = partsOf(this.#source).filter(lacksTeardown);
     const innerOutcomes = this.#innerWork.map(({ outcome }) => outcome);
     this.#unsubscribeFromSource();
     const steps = subscribers.map(
-      (subscriber) => new Promise<void>((resolve) => watchClosedSubscriber(subscriber, resolve, onError)),
+      (subscriber) =>
+        new Promise<void>((resolve) => watchClosedSubscriber(subscriber, resolve, (error) => this.#logError(error))),
     );
     await Promise.allSettled([...steps, ...innerOutcomes]);
   }
@@ -204,26 +207,7 @@ export class ObservableWork implements Unsubscribable {
   }
 
   get #hasRunningPromise(): boolean {
-    return this.#waitsForPromise(this.#source);
-  }
-
-  #waitsForPromise(subscription: object): boolean {
-    return partsOf(subscription).some((part) =>
-      part instanceof ObservableWork ? part.#hasRunningPromise : lacksTeardown(part),
-    );
-  }
-
-  /** Whether the application has put its own teardown after a running promise. */
-  get #canAbortPromise(): boolean {
-    return partsOf(this.#source).some((part) =>
-      part instanceof ObservableWork ? part.#canAbortPromise : hasOwnTeardown(part) && this.#waitsForPromise(part),
-    );
-  }
-
-  /** Work with `once` that stopped at a value would get its marker, although steps are missing. */
-  get #mustComplete(): boolean {
-    if (this.#state === 'ended') return false;
-    return this.#hasOnce || this.#innerWork.some((inner) => inner.#mustComplete);
+    return partsOf(this.#source).some(lacksTeardown) || this.#innerWork.some((inner) => inner.#hasRunningPromise);
   }
 
   get #hasOnce(): boolean {
@@ -236,6 +220,7 @@ export class ObservableWork implements Unsubscribable {
   }
 
   #logError(error: unknown): void {
+    if (this.#state !== 'abandoned' && ABORT_ERRORS.has((error as Error | undefined)?.name)) return;
     logger.error(`${this.call.instanceName} has failed after its caller had unsubscribed. ${messageOf(error)}`);
   }
 

@@ -1,4 +1,4 @@
-import { from, merge, NEVER, Subject, zip, type Subscriber } from 'rxjs';
+import { from, Subject, type Subscriber, type Subscription } from 'rxjs';
 
 /** The private list of a subscription of rxjs 7. Before 7.5.5, its name is `_teardowns`. */
 interface TeardownList {
@@ -7,7 +7,7 @@ interface TeardownList {
 }
 
 /** Returns everything that unsubscribing ends: the subscribers of all operators and sources, and their teardowns. */
-export function partsOf(subscription: object): object[] {
+export function partsOf(subscription: Subscription): object[] {
   const parts = new Set<object>([subscription]);
   for (const part of parts) {
     for (const teardown of teardownsOf(part) ?? []) parts.add(teardown);
@@ -19,23 +19,6 @@ export function partsOf(subscription: object): object[] {
 export function lacksTeardown(part: object): part is Subscriber<unknown> {
   const { closed, next } = part as { readonly closed?: boolean; readonly next?: unknown };
   return closed === false && typeof next === 'function' && teardownsOf(part)?.length === 0;
-}
-
-/** The source code of the teardowns with which `mergeMap`, `concatMap` and `zip` only free their own buffers. */
-let bufferTeardowns: ReadonlySet<string> | undefined;
-
-/** Whether unsubscribing from this part calls a function of the application, such as the callback of `finalize`. */
-export function hasOwnTeardown(part: object): boolean {
-  return teardownsOf(part)?.some(isOwnTeardown) ?? false;
-}
-
-function isOwnTeardown(part: object): boolean {
-  if (typeof part !== 'function') return false;
-  if (!bufferTeardowns) {
-    const functions = partsOf(merge(zip(NEVER), NEVER).subscribe()).filter((each) => typeof each === 'function');
-    bufferTeardowns = new Set(functions.map(String));
-  }
-  return !bufferTeardowns.has(String(part));
 }
 
 /**

@@ -514,7 +514,7 @@ describe('An `@Interval` method', () => {
 
   it.each([
     ['comes from an environment variable', '4000'],
-    ['is the duration of a date library', { valueOf: () => 4000 }],
+    ['is the duration of a date library', { valueOf: (): number => 4000 }],
   ])('knows its next time if its period %s', async (_, period) => {
     let nextTime: number | undefined;
     const run = await startWith(period, () => (nextTime = currentTick.getStore()?.tick.nextTime));

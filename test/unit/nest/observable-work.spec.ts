@@ -75,19 +75,14 @@ describe('A locked Observable whose caller leaves while a promise runs', () => {
   it.each<[string, Source, number]>([
     ['a promise', () => rx.from(step()), 1],
     ['a promise behind operators', () => rx.defer(step).pipe(rx.map(String), rx.retry(1)), 1],
-    ['a promise after a promise', () => rx.from(step(500)).pipe(rx.switchMap(() => step(500))), 2],
-    ['a request after a promise', () => rx.from(step(500)).pipe(rx.switchMap(() => request(500))), 1],
-    ['a stream after a promise', () => rx.from(step()).pipe(rx.switchMap(() => new rx.BehaviorSubject(1))), 1],
+    ['a promise after a promise', () => rx.from(step(50)).pipe(rx.switchMap(() => step(950))), 2],
+    ['a promise before a promise', () => rx.from(step()).pipe(rx.switchMap(() => step())), 1],
+    ['a promise before a stream', () => rx.from(step()).pipe(rx.switchMap(() => new rx.BehaviorSubject(1))), 1],
+    ['a poll that finds nothing', () => rx.defer(step).pipe(rx.repeat(), rx.filter(Boolean)), 1],
     ['the first of several steps', threeSteps, 1],
     ['forkJoin', () => rx.forkJoin([step(), request(10)]), 1],
     ['parallel promises', () => rx.of(200, 1000, 600, 5000).pipe(rx.mergeMap((ms) => step(ms), 3)), 3],
     ['a promise beside a progress report', () => rx.merge(step(), request(500)), 1],
-    ['a promise after `zip`', () => rx.zip(step(500)).pipe(rx.concatMap(() => step(500))), 2],
-    [
-      'a promise after another locked Observable',
-      () => locked(() => rx.from(step(500)), {}, 'inner').pipe(rx.mergeMap(() => step(500))),
-      2,
-    ],
     ['an async iterator', () => rx.from(endlessSteps()), 1],
     ['another locked Observable', () => locked(() => rx.from(step()), {}, 'inner'), 1],
     ['a locked Observable with the same key', () => locked(() => rx.from(step()), { reentrant: true }), 1],
@@ -96,7 +91,7 @@ describe('A locked Observable whose caller leaves while a promise runs', () => {
       () => rx.of(200, 1000).pipe(rx.mergeMap((ms) => locked(() => rx.from(step(ms)), {}, `inner:${ms}`))),
       2,
     ],
-  ])('keeps its key for %s, and starts no step after its first value', async (_, source, steps) => {
+  ])('keeps its key for %s, and starts no further step', async (_, source, steps) => {
     await leaveAfter(100, locked(source));
     await expectBusyFor(900);
     await advance(60_000);
@@ -131,6 +126,7 @@ describe('A locked Observable whose caller leaves while a promise runs', () => {
   });
 
   it.each<[string, Source, object]>([
+    ['a promise', () => rx.from(failingStep(1000)), {}],
     ['work with `once`', () => rx.from(failingStep(1000)), ONCE],
     ['a parallel promise', () => rx.merge(step(500), failingStep(1000)), {}],
   ])('logs the error of %s', async (_, source, options) => {
@@ -182,14 +178,15 @@ describe('A locked Observable with its own teardown, whose caller leaves while a
 
   it.each<[string, typeof withFinalize]>([
     ['`finalize`', withFinalize],
+    ['`tap`', (values, unsubscribe) => values.pipe(rx.tap({ unsubscribe }))],
     ['a constructor', (values, teardown) => new Observable((subscriber) => (values.subscribe(subscriber), teardown))],
     ['another locked Observable', (values, teardown) => locked(() => withFinalize(values, teardown), {}, 'inner')],
   ])('can abort that promise in %s', async (_, addTeardown) => {
     let abort!: (error: Error) => void;
     const download = rx.from(new Promise((_resolve, reject) => (abort = reject))).pipe(rx.map(String));
-    const source = () => addTeardown(download, () => abort(new Error('Aborted.')));
+    const source = () => addTeardown(download, () => abort(AbortSignal.abort().reason));
     await leaveAfter(100, locked(source));
-    expect([await isBusy(), signal.aborted, logs]).toEqual([false, true, []]);
+    expect([await isBusy(), logs]).toEqual([false, []]);
   });
 
   it('keeps its key for a promise that runs on, and starts no further step', async () => {

@@ -5,7 +5,6 @@ const { setImmediate: nextTurn } = require('node:timers/promises');
 const { LockManager, WithLock } = require('nestjs-fenced-lock');
 const { withLocks } = require('nestjs-fenced-lock/testing');
 const { merge, Observable, Subject } = require('rxjs');
-const { finalize } = require('rxjs/operators');
 
 class Wallet {
   pay(source, onLock) {
@@ -40,11 +39,6 @@ async function main() {
     await nextTurn();
   }
   assert.equal(lock.held, false);
-
-  let isFinalized = false;
-  await subscribeAndLeave(merge(step(), step()).pipe(finalize(() => (isFinalized = true))));
-  assert.equal(isFinalized, true);
-  resolvers.forEach((resolve) => resolve());
 }
 
 main().catch((error) => {
