@@ -3,7 +3,7 @@ import { Controller, Logger, UseInterceptors, type NestInterceptor } from '@nest
 import { Ctx, EventPattern, type RmqContext } from '@nestjs/microservices';
 import { LockManager, WithLock } from 'nestjs-fenced-lock';
 import { AsyncResource } from 'node:async_hooks';
-import { defer, Observable, tap } from 'rxjs';
+import { defer, finalize, from, Observable, takeUntil, tap } from 'rxjs';
 import { deferred } from '../../../integration/nest/deferred.js';
 import { startConsumer } from './rabbitmq-server.js';
 
@@ -79,6 +79,37 @@ describe.each(['async', 'observable'])('A handler for RabbitMQ with `once` (%s)'
     expect(await isDoneAfter([AsyncResource.bind(nack)])).toBe(true);
     expect(warn).toHaveBeenCalledWith(UNKNOWN_RETURN);
   });
+});
+
+it('An Observable with `once` sends no `ack` for a message that an interceptor has given back', async () => {
+  const [begun, gaveUp, work] = [deferred(), deferred(), deferred()];
+  const interceptor: NestInterceptor = {
+    intercept: (host, next) =>
+      next.handle().pipe(
+        takeUntil(begun.promise),
+        finalize(() => {
+          settle(host.switchToRpc().getContext(), (channel, message) => channel.nack(message, false, true));
+          gaveUp.resolve();
+        }),
+      ),
+  };
+  @Controller()
+  @UseInterceptors(interceptor)
+  class Orders {
+    @EventPattern('ordered')
+    @WithLock('order', { once: 'bill' })
+    bill(@Ctx() context: any): Observable<void> {
+      begun.resolve();
+      return from(work.promise).pipe(tap(() => settle(context, ack)));
+    }
+  }
+  const { app, channel } = await startConsumer(Orders);
+  await channel.deliver('ordered', {});
+  await gaveUp.promise;
+  work.resolve();
+  const locks = app.get(LockManager);
+  expect(await locks.withLock('order', { wait: '1m' }, () => locks.isDone('order', 'bill'))).toBe(true);
+  expect(channel.outcomes).toEqual(['requeued']);
 });
 
 it('A handler without `once` gets the error of a closed channel', async () => {
