@@ -76,14 +76,15 @@ export class FailedCalls {
   async readAfterLateEnd(): Promise<Transition | undefined> {
     const { records } = this.jobs;
     const { own, time } = this.loop;
+    records.requestFullHistory();
     const [job] = await records.load([records.of(own.job)]).catch(() => []);
     if (!job || !isSettledAsFailed(job.record, time)) return undefined;
-    const completed = await this.#readCompleted();
-    if (completed.size === 0 || [...completed.values()].includes(false)) return undefined;
     // The loop of another instance can make further calls, and a full log can have dropped their failures.
     const problems = job.events.filter(({ type, at }) => (type === 'failed' || type === 'lost') && at >= time);
     const hasFailedCall = problems.some(({ run }) => run?.scheduledAt === time);
     if (hasFailedCall || problems.length >= MAX_LOG_ENTRIES) return undefined;
+    const completed = await this.#readCompleted();
+    if (completed.size === 0 || [...completed.values()].includes(false)) return undefined;
     return (record, now) => settledLoopCompleted(record, time, now);
   }
 

@@ -1,7 +1,7 @@
 import { beforeEach } from '@jest/globals';
 import type { Type } from '@nestjs/common';
-import { Cron } from '@nestjs/schedule';
-import { LockSignal, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
+import { Cron, type CronOptions } from '@nestjs/schedule';
+import { LockSignal, WithLock, type LockStore, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { jobClass, MONTHLY, UTC, type setUpApplications } from '../../support/locks/job-application.js';
 
 export const NAME = 'Invoices.bill';
@@ -13,6 +13,8 @@ export interface LoopOptions {
   readonly mailOptions?: WithLockDecoratorOptions;
   readonly work?: (tenant: string, signal: AbortSignal) => unknown;
   readonly schedule?: string;
+  readonly store?: LockStore;
+  readonly cronOptions?: CronOptions;
   readonly keys?: (tenant: string) => string | string[];
   readonly above?: readonly unknown[];
 }
@@ -37,13 +39,16 @@ export function setUpInvoices(world: ReturnType<typeof setUpApplications>) {
     const Letters = jobClass('Letters.mail', [WithLock('mail:{0}', { oncePerTick: true, ...mailOptions })], (tenant) =>
       started.push(`mail ${tenant}`),
     );
-    const Tasks = jobClass('Tasks.tick', [Cron(schedule, UTC)], () =>
+    const Tasks = jobClass('Tasks.tick', [Cron(schedule, { ...UTC, ...settings.cronOptions } as CronOptions)], () =>
       loop(
         (tenant, invoice) => instance.app.get(Invoices).bill(tenant, undefined, invoice),
         (tenant) => instance.app.get(Letters).mail(tenant),
       ),
     );
-    const instance = await world.start([Invoices, Letters, Tasks, ...others]);
+    const instance = await world.start(
+      [Invoices, Letters, Tasks, ...others],
+      settings.store ? { store: settings.store } : {},
+    );
     return instance;
   }
 

@@ -1,4 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
+import { LockManager } from 'nestjs-fenced-lock';
+import { ArchivingStore } from '../../../support/locks/archiving-store.js';
 import { DUE, passUntil, setUpApplications, sleep } from '../../../support/locks/job-application.js';
 import { setUpInvoices, type Call } from '../invoice-loop.js';
 
@@ -35,6 +37,26 @@ describe('A loop that throws on one instance, and ends on another after its next
     await passUntil(DUE, PERIOD_MS + 400_000);
     const { notDone = [] } = await invoices.status();
     expect(notDone.map(({ result }) => result)).toEqual(results);
+  });
+
+  it('stays failed if a call of a frequent job has failed on the first instance, whose later runs are done', async () => {
+    // Of an archive, an instance usually reads only the latest events.
+    const store = new ArchivingStore();
+    world.operator = new LockManager(store);
+    const isSlowRun = () => Math.floor(Date.now() / 1000) * 1000 === Number(DUE);
+    const work = (tenant: string) => {
+      if (isSlowRun() && tenant === 'b') throw new Error('The card was declined.');
+    };
+    const settings = { schedule: '* * * * * *', cronOptions: { waitForCompletion: true }, work, store };
+    await invoices.startLoop((bill) => bill('b').catch(() => undefined), settings);
+    const slowLoop = async (bill: Call) => {
+      await bill('a');
+      if (isSlowRun()) await sleep(10_500);
+    };
+    const slow = await invoices.startLoop(slowLoop, settings);
+    await passUntil(DUE, 13_000);
+    await slow.stop();
+    expect((await invoices.status()).notDone).toMatchObject([{ result: 'failed' }]);
   });
 
   it('stays failed if a second call with the same key has failed on the first instance', async () => {
