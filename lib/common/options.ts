@@ -23,13 +23,15 @@ export function checkChoice<T>(option: string, value: T, choices: readonly T[]):
   throw new LockOptionsError(option, value, `give ${shown.slice(0, -1).join(', ')} or ${shown.at(-1)}.`);
 }
 
+const UNSET_VARIABLE =
+  'If it comes from an environment variable, check that it is set. Decorators run before ConfigModule loads .env, so start with `node --env-file=.env`.';
+
 /** Returns the error for a numeric option. Text, as from an environment variable, looks like a valid number otherwise. */
 export function invalidNumber(option: string, value: unknown, remedy: string): LockOptionsError {
-  return new LockOptionsError(
-    option,
-    value,
-    typeof value === 'string' ? `it is text. Convert it with Number(…). You must ${remedy}` : remedy,
-  );
+  if (typeof value === 'string') {
+    return new LockOptionsError(option, value, `it is text. Convert it with Number(…). You must ${remedy}`);
+  }
+  return new LockOptionsError(option, value, Number.isNaN(value) ? `${remedy} ${UNSET_VARIABLE}` : remedy);
 }
 
 /** The error shows no entry, because after a split at commas, each can be a part of a password. */

@@ -24,6 +24,10 @@ describe('A value from an environment variable', () => {
     await expect(async () => use()).rejects.toThrow(`Invalid ${option} "3": it is text. Convert it with Number(…).`);
   });
 
+  it('is refused with advice about .env if it is not set', () => {
+    expect(() => toLockSettings({ slots: Number(undefined) })).toThrow(/^Invalid slots NaN: give a whole.*--env-file/);
+  });
+
   it.each<[string, () => unknown]>([
     ['Redis', () => checkNodes('redis://:secret@a,'.split(','))],
     ['etcd', () => toEtcdSettings({ endpoints: 'http://a:2379, ,http://b:2379'.split(',') })],
