@@ -7,7 +7,7 @@ import { systemRuntime, type Runtime } from '../../common/runtime.js';
 import { HeldLock } from '../../locks/holding/held-lock.js';
 import type { Lock } from '../../locks/lock.js';
 import { isMessageHandler, isResolver } from '../internals/handler-metadata.js';
-import { lacksTeardown, partsOf, watchClosedSubscriber } from '../internals/subscriptions.js';
+import { lacksTeardown, partsOf, watchLastSteps } from '../internals/subscriptions.js';
 import { isUnaryCall } from '../internals/transports/grpc.js';
 import type { LockedMethod } from '../locked-method.js';
 import { currentDelivery } from '../messages/delivery.js';
@@ -153,10 +153,10 @@ export class ObservableWork implements Unsubscribable {
     this.#state = 'stopping';
     const subscribers = partsOf(this.#source).filter(lacksTeardown);
     const innerOutcomes = this.#innerWork.map(({ outcome }) => outcome);
-    this.#unsubscribeFromSource();
-    const steps = subscribers.map(
-      (subscriber) =>
-        new Promise<void>((resolve) => watchClosedSubscriber(subscriber, resolve, (error) => this.#logError(error))),
+    const steps = watchLastSteps(
+      subscribers,
+      () => this.#unsubscribeFromSource(),
+      (error) => this.#logError(error),
     );
     await Promise.allSettled([...steps, ...innerOutcomes]);
   }

@@ -22,26 +22,36 @@ export function lacksTeardown(part: object): part is Subscriber<unknown> {
 }
 
 /**
- * Calls `listener` when a source uses its closed subscriber again, which means that its running step has ended. A
- * fulfilled promise emits nothing then, and only reads `closed`.
+ * Calls `unsubscribe`, and returns a promise for each subscriber. It resolves when the source uses that subscriber again,
+ * which means that its running step has ended. A teardown can cause that at once.
  */
-export function watchClosedSubscriber(
-  subscriber: Subscriber<unknown>,
-  listener: () => void,
+export function watchLastSteps(
+  subscribers: readonly Subscriber<unknown>[],
+  unsubscribe: () => void,
   onError: (error: unknown) => void,
-): void {
-  subscriber.next = listener;
-  subscriber.complete = listener;
-  subscriber.error = (error: unknown): void => {
-    onError(error);
-    listener();
-  };
-  Object.defineProperty(subscriber, 'closed', {
-    get(): boolean {
-      listener();
-      return true;
-    },
-  });
+): Promise<void>[] {
+  const steps = subscribers.map(
+    (subscriber) =>
+      new Promise<void>((resolve) => {
+        subscriber.next = (): void => resolve();
+        subscriber.complete = resolve;
+        subscriber.error = (error: unknown): void => {
+          onError(error);
+          resolve();
+        };
+      }),
+  );
+  unsubscribe();
+  // A fulfilled promise emits nothing now, and only reads `closed`.
+  for (const subscriber of subscribers) {
+    Object.defineProperty(subscriber, 'closed', {
+      get(): boolean {
+        subscriber.complete();
+        return true;
+      },
+    });
+  }
+  return steps;
 }
 
 /** Whether this version of rxjs lets `lacksTeardown` tell a promise from a source that can be stopped. */

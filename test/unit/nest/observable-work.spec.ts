@@ -189,6 +189,14 @@ describe('A locked Observable with its own teardown, whose caller leaves while a
     expect([await isBusy(), logs]).toEqual([false, []]);
   });
 
+  it('frees its key if its source ends during the teardown', async () => {
+    let end!: () => void;
+    const job = new Observable((subscriber) => void (end = () => subscriber.complete())).pipe(rx.map(String));
+    const source = () => withFinalize(job, () => end());
+    await leaveAfter(100, locked(source));
+    expect([await isBusy(), logs]).toEqual([false, []]);
+  });
+
   it('keeps its key for a promise that runs on, and starts no further step', async () => {
     const source = () => withFinalize(twoSteps(), jest.fn());
     await leaveAfter(100, locked(source));
