@@ -48,7 +48,8 @@ export const KNOWN_LIMITS: readonly KnownLimit[] = [
       const earlier = disabled.flatMap((off) =>
         facts.deployedAt(off.from - 1).filter((on) => on.schedule !== off.schedule),
       );
-      const isOfCheck = checks.some(({ at }) => at === time);
+      // A finding has its time in whole seconds.
+      const isOfCheck = checks.some(({ at }) => at - (at % 1000) === time);
       return earlier.some(({ schedule }) => isOfCheck || hasTime(schedule, time));
     },
   },
