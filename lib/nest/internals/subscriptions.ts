@@ -21,37 +21,55 @@ export function lacksTeardown(part: object): part is Subscriber<unknown> {
   return closed === false && typeof next === 'function' && teardownsOf(part)?.length === 0;
 }
 
-/**
- * Calls `unsubscribe`, and returns a promise for each subscriber. It resolves when the source uses that subscriber again,
- * which means that its running step has ended. A teardown can cause that at once.
- */
+/** Calls `unsubscribe`, and returns a promise for the end of each step that still runs afterwards. */
 export function watchLastSteps(
   subscribers: readonly Subscriber<unknown>[],
   unsubscribe: () => void,
   onError: (error: unknown) => void,
 ): Promise<void>[] {
-  const steps = subscribers.map(
-    (subscriber) =>
-      new Promise<void>((resolve) => {
-        subscriber.next = (): void => resolve();
-        subscriber.complete = resolve;
-        subscriber.error = (error: unknown): void => {
-          onError(error);
-          resolve();
-        };
-      }),
-  );
+  const running = new Set(subscribers);
+  for (const subscriber of subscribers) watchEnd(subscriber, () => running.delete(subscriber));
   unsubscribe();
-  // A fulfilled promise emits nothing now, and only reads `closed`.
-  for (const subscriber of subscribers) {
-    Object.defineProperty(subscriber, 'closed', {
-      get(): boolean {
-        subscriber.complete();
-        return true;
-      },
-    });
-  }
-  return steps;
+  return [...running].map(
+    (subscriber) => new Promise((resolve) => watchClosedSubscriber(subscriber, resolve, onError)),
+  );
+}
+
+/** A teardown can end a source. Its operators must still get that end, because they may save or roll back its work. */
+function watchEnd(subscriber: Subscriber<unknown>, listener: () => void): void {
+  const complete = subscriber.complete.bind(subscriber);
+  const fail = subscriber.error.bind(subscriber);
+  subscriber.complete = (): void => {
+    listener();
+    complete();
+  };
+  subscriber.error = (error: unknown): void => {
+    listener();
+    fail(error);
+  };
+}
+
+/**
+ * Calls `listener` when a source uses its closed subscriber again, which means that its running step has ended. A
+ * fulfilled promise emits nothing then, and only reads `closed`.
+ */
+function watchClosedSubscriber(
+  subscriber: Subscriber<unknown>,
+  listener: () => void,
+  onError: (error: unknown) => void,
+): void {
+  subscriber.next = listener;
+  subscriber.complete = listener;
+  subscriber.error = (error: unknown): void => {
+    onError(error);
+    listener();
+  };
+  Object.defineProperty(subscriber, 'closed', {
+    get(): boolean {
+      listener();
+      return true;
+    },
+  });
 }
 
 /** Whether this version of rxjs lets `lacksTeardown` tell a promise from a source that can be stopped. */

@@ -197,6 +197,33 @@ describe('A locked Observable with its own teardown, whose caller leaves while a
     expect([await isBusy(), logs]).toEqual([false, []]);
   });
 
+  it.each<[string, (subscriber: rx.Subscriber<unknown>) => void, unknown]>([
+    ['last value', (subscriber) => rx.of('partial result').subscribe(subscriber), 'partial result'],
+    ['error', (subscriber) => subscriber.error(new Error('Cancelled.')), 'rollback'],
+  ])('still handles the %s that the teardown of another source causes', async (_, cancel, expected) => {
+    const save = jest.fn();
+    let cancelJob!: () => void;
+    const job = new Observable((subscriber) => void (cancelJob = () => cancel(subscriber)));
+    const savedJob = job.pipe(
+      rx.catchError(() => rx.of('rollback')),
+      rx.tap((value) => save(value)),
+    );
+    const source = () => rx.forkJoin([request(1000).pipe(rx.finalize(() => cancelJob())), savedJob]);
+    await leaveAfter(100, locked(source));
+    expect([save.mock.calls, await isBusy(), logs]).toEqual([[[expected]], false, []]);
+  });
+
+  it('keeps its key for a source that emits during the teardown, and ends later', async () => {
+    let report!: () => void;
+    const job = new Observable((subscriber) => {
+      report = () => subscriber.next('rolling back');
+      void step().then(() => subscriber.complete());
+    });
+    const source = () => withFinalize(job.pipe(rx.last()), () => report());
+    await leaveAfter(100, locked(source));
+    await expectBusyFor(900);
+  });
+
   it('keeps its key for a promise that runs on, and starts no further step', async () => {
     const source = () => withFinalize(twoSteps(), jest.fn());
     await leaveAfter(100, locked(source));
