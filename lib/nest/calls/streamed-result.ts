@@ -1,15 +1,15 @@
 import { AsyncResource } from 'node:async_hooks';
 import { isObservable, Observable, type Subscriber, type Subscription } from 'rxjs';
+import { OncePerMethod } from '../../common/once-per-method.js';
 import { afterPromises } from '../../common/runtime.js';
 import { leaveUndone } from '../../locks/holding/held-lock.js';
 import type { Lock } from '../../locks/lock.js';
 import { isServerSentEvents } from '../internals/handler-metadata.js';
-import type { LockedMethod } from '../locked-method.js';
 import { logger } from './logger.js';
 import type { MethodCall } from './method-call.js';
 import { ObservableWork } from './observable-work.js';
 
-const methodsWithWarning = new WeakSet<LockedMethod>();
+const missingSubscriptions = new OncePerMethod(logger);
 
 /**
  * The result of a route handler, which Nest reads after the handler has returned. The code of an Observable or a
@@ -50,9 +50,8 @@ export class StreamedResult {
   /** Only a subscription shows whether a promise is running, but it would start work that Nest has dropped. */
   #warnOfMissingSubscription(): void {
     const { method, instanceName } = this.call;
-    if (methodsWithWarning.has(method)) return;
-    methodsWithWarning.add(method);
-    logger.warn(
+    missingSubscriptions.warn(
+      method,
       `${instanceName} has returned an Observable after its request had ended, so its lock is released. If it has started a promise, as with ` +
         '`from(promise)`, that runs without the lock. Await the promise, or declare the return type Observable<…> without `async`.',
     );
