@@ -1,8 +1,8 @@
 import { describe, expect, it } from '@jest/globals';
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { root } from './root.js';
-import { anchors, relativeLinks } from './markdown.js';
+import { anchorOf, anchors, relativeLinks } from './markdown.js';
 import { pages } from './pages.js';
 
 const documents = [
@@ -23,6 +23,13 @@ function isDead(document: string, link: string): boolean {
   const target = path === '' ? join(root, document) : resolve(root, dirname(document), path);
   if (!existsSync(target)) return true;
   return anchor !== undefined && !anchors(readFileSync(target, 'utf8')).includes(anchor);
+}
+
+/** Finds `docs/page.md`, `docs/page.md#anchor` and `"Heading" in docs/page.md`, and returns them as links from the root. */
+function pagesNamedIn(source: string): string[] {
+  return [...source.matchAll(/(?:"([^"\n]+)" in )?\b(docs\/[\w/-]+\.md(?:#[\w-]+)?)/g)].map(([, heading, link = '']) =>
+    heading === undefined ? link : `${link}#${anchorOf(heading)}`,
+  );
 }
 
 describe.each(documents)('%s', (document) => {
@@ -50,6 +57,17 @@ describe('The README', () => {
     expect(links).not.toEqual([]);
     expect(links.filter((link) => !/^docs\/(design\/|reports\/)?[\w-]+\.md(#|$)/.test(link))).toEqual([]);
   });
+});
+
+it.each([
+  { folder: 'lib', extension: '.ts' },
+  { folder: 'docs/monitoring', extension: '.yml' },
+])('The files in $folder name only pages and sections that exist', ({ folder, extension }) => {
+  const mentions = readdirSync(join(root, folder), { recursive: true, encoding: 'utf8' })
+    .filter((file) => file.endsWith(extension))
+    .flatMap((file) => pagesNamedIn(read(join(folder, file))).map((link) => ({ file, link })));
+  expect(mentions).not.toEqual([]);
+  expect(mentions.filter(({ link }) => isDead('README.md', link))).toEqual([]);
 });
 
 it('The table of contents links to every page', () => {

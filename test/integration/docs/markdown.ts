@@ -40,13 +40,14 @@ export function relativeLinks(markdown: string): string[] {
 export function anchors(markdown: string): string[] {
   const headings = [...withoutCode(markdown).matchAll(/^#+ (.*)$/gm)].map(([, heading = '']) => heading);
   const explicit = [...markdown.matchAll(/<a id="(.+?)">/g)].map(([, id = '']) => id);
-  const generated = headings.map((heading) =>
-    heading
-      .toLowerCase()
-      .replace(/[^\p{L}\p{N}\s_-]/gu, '')
-      .replace(/\s/g, '-'),
-  );
-  return [...generated, ...explicit];
+  return [...headings.map(anchorOf), ...explicit];
+}
+
+export function anchorOf(heading: string): string {
+  return heading
+    .toLowerCase()
+    .replace(/[^\p{L}\p{N}\s_-]/gu, '')
+    .replace(/\s/g, '-');
 }
 
 function withoutCode(markdown: string): string {
