@@ -21,7 +21,7 @@ export interface FencedValue {
   readonly value: string;
   /** The `lock.fencingToken`, or the value that `@FencingToken()` injects. */
   readonly token: number;
-  /** How long Redis keeps the value. Default: without limit. A day later, an earlier holder could write again. */
+  /** How long Redis keeps the value. Default: without limit. A day later, an earlier holder could write again. A number means seconds. */
   readonly ttl?: Duration;
 }
 
