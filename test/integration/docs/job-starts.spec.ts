@@ -70,27 +70,19 @@ it('The page on scheduled jobs shows an added interval that runs on one instance
   expect([poll.mock.calls.length, errors.mock.calls.length]).toEqual([3, 2]);
 });
 
-it('The page on scheduled jobs shows a random delay with which only one instance runs the job', async () => {
-  const { CleanupService } = await snippets.loadChanged<{ CleanupService: Type }>('class CleanupService', 'random');
-  using log = jest.spyOn(console, 'log').mockReturnValue();
-  jest.useFakeTimers({
-    now: new Date('2027-03-01T01:59:50Z'),
-    doNotFake: ['nextTick', 'queueMicrotask', 'setImmediate', 'clearImmediate'],
-  });
+it('The page on scheduled jobs shows an added interval that logs a busy key of its own work', async () => {
+  const { PollingService } = await snippets.claim('class PollingService').load<any>();
+  using errors = jest.spyOn(Logger, 'error').mockReturnValue();
+  jest.useFakeTimers({ doNotFake: ['nextTick', 'queueMicrotask', 'setImmediate', 'clearImmediate'] });
   onTestFinished(async () => void jest.useRealTimers());
   const store = new MemoryStore();
-  for (let instance = 0; instance < 3; instance++) {
-    const app = await (await compile(store, { providers: [CleanupService] })).init();
-    onTestFinished(() => app.close());
-  }
+  const app = await (await compile(store, { providers: [PollingService] })).init();
+  onTestFinished(() => app.close());
+  await store.acquire('order:1', 'another instance', 60_000);
 
-  // Not before the start, because Nest gives its providers random ids.
-  using _random = jest.spyOn(Math, 'random').mockReturnValue(0.75);
-  // The delay of 45 s is longer than the ttl.
-  await jest.advanceTimersByTimeAsync(50_000);
-  expect(log).not.toHaveBeenCalled();
-  await jest.advanceTimersByTimeAsync(120_000);
-  expect(log.mock.calls).toEqual([['Deleting expired sessions']]);
+  app.get(PollingService).start(10_000, () => app.get(LockManager).withLock('order:1', () => undefined));
+  await jest.advanceTimersByTimeAsync(11_000);
+  expect(errors.mock.calls).toEqual([[expect.objectContaining({ code: 'LOCK_BUSY', key: 'order:1' })]]);
 });
 
 it('The page on scheduled jobs shows a schedule from configuration, whose very first run is reported as missed', async () => {
