@@ -1,6 +1,6 @@
 import { Injectable, Logger } from '@nestjs/common';
 import { Cron } from '@nestjs/schedule';
-import { CurrentLock, fencedTransaction, Lock, LockSignal, ScheduledTime, WithLock } from 'nestjs-fenced-lock';
+import { CurrentLock, fencedTransaction, Lock, ScheduledTime, WithLock } from 'nestjs-fenced-lock';
 import { Pool } from 'pg';
 import { BankService } from './bank.service.js';
 
@@ -23,22 +23,27 @@ export class BillingService {
    */
   @Cron('0 6 1 * *', { name: 'billing', timeZone: 'UTC' })
   @WithLock('job:billing', { catchUp: { within: '90d', times: 'all' } })
-  async bill(
-    @ScheduledTime() month?: Date,
-    @CurrentLock() lock?: Lock,
-    @LockSignal() signal?: AbortSignal,
-  ): Promise<void> {
+  async bill(@ScheduledTime() month?: Date, @CurrentLock() lock?: Lock): Promise<void> {
     if (!month) throw new Error('Pass the month when you call bill() yourself.');
     // The database refuses this run if a later one has already begun.
     const { rows } = await fencedTransaction(this.pool, lock, (tx) =>
       tx.query<{ id: string }>('SELECT id FROM accounts'),
     );
+    let failures = 0;
     for (const { id } of rows) {
-      // Stops if the lock is lost, because another instance can run the job then.
-      signal?.throwIfAborted();
       // A repeated run starts from the beginning. The key keeps the bank from charging twice.
-      await this.bank.charge(id, MONTHLY_FEE, { idempotencyKey: `${id} ${month.toISOString()}`, signal });
+      const idempotencyKey = `${id} ${month.toISOString()}`;
+      try {
+        await this.bank.charge(id, MONTHLY_FEE, { idempotencyKey, signal: lock?.signal });
+      } catch (error) {
+        // One declined card must not keep the other accounts from being billed.
+        this.logger.warn(`The charge of account ${id} has failed: ${String(error)}`);
+        failures++;
+      }
+      // Stops in a deploy, or if the lock is lost. Another instance then completes the run.
+      lock?.assertHeld();
     }
+    if (failures > 0) throw new Error(`${failures} of ${rows.length} charges have failed.`);
     this.logger.log(`Billed ${rows.length} accounts`);
   }
 }

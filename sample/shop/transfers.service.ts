@@ -17,7 +17,8 @@ export class TransfersService {
   async transfer(from: string, to: string, amount: number): Promise<void> {
     if (from === to) throw new BadRequestException('A transfer needs two different accounts.');
 
-    await this.locks.withLock([`account:${from}`, `account:${to}`], { wait: '20s' }, async (lock) => {
+    // With `onLost`, a committed transfer succeeds even if its lock was lost, so the client doesn't repeat it.
+    await this.locks.withLock([`account:${from}`, `account:${to}`], { wait: '20s', onLost: 'ignore' }, async (lock) => {
       // The database refuses this transfer if its lock has expired and another one has begun.
       const { rows } = await fencedTransaction(this.pool, lock, (tx) =>
         tx.query<{ id: string; covered: boolean }>(

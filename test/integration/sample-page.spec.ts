@@ -121,7 +121,9 @@ describe('The page of the demo', () => {
   });
 
   it('marks the lines that make the difference', async () => {
-    expect(await card(BUYERS).locator('mark').allInnerTexts()).toEqual(["@WithLock('ticket:{0}')"]);
+    expect(await card(BUYERS).locator('mark').allInnerTexts()).toEqual([
+      "@WithLock('ticket:{0}', { onLost: 'ignore' })",
+    ]);
     for (const { source } of (await readState()).scenarios) {
       expect(source.lines.some(({ isMarked }) => isMarked)).toBe(true);
       expect(source.lines.length).toBeLessThan(16);
