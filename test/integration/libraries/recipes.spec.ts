@@ -1,18 +1,23 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it, jest } from '@jest/globals';
-import { ConflictException } from '@nestjs/common';
+import { ConflictException, Logger } from '@nestjs/common';
+import { Test, type TestingModule } from '@nestjs/testing';
 import { transformSync } from '@swc/core';
+import { writeFile } from 'node:fs/promises';
 import { compileFunction } from 'node:vm';
 import {
+  DistributedLockModule,
   fencedTransaction,
   fencingSchemaSql,
   LockManager,
   LockOptionsError,
+  MemoryStore,
   StaleTokenError,
 } from 'nestjs-fenced-lock';
 import { connectPostgres } from 'nestjs-fenced-lock/postgres';
 import { withLocks } from 'nestjs-fenced-lock/testing';
 import { PostgresFixture } from '../../stores/fencing/postgres-fixture.js';
 import { codeBlocks } from '../docs/markdown.js';
+import { applyChanges, diffWith } from '../docs/page-diffs.js';
 import { Snippets } from '../docs/snippets.js';
 import { installLibraries } from './application.js';
 import { LIBRARIES, openPrisma8 } from './sql-libraries.js';
@@ -194,5 +199,67 @@ describe.each(['README.md', 'docs/guarded-writes.md'])('The first guarded write 
     const results = await Promise.allSettled(withdrawals);
     expect(results.filter(({ status }) => status === 'fulfilled')).toHaveLength(1);
     expect(await balance()).toBe('20.00');
+  });
+});
+
+describe('The checkout of docs/guarded-transactions.md', () => {
+  const guide = new Snippets('docs/guarded-writes.md');
+  let dataSource: any;
+  let app: TestingModule;
+  let wallets: {
+    add(id: number, amount: number): Promise<void>;
+    checkout(order: number, wallet: number, price: number): Promise<void>;
+  };
+
+  beforeAll(async () => {
+    await guide.write();
+    const example = guide.claim('class WalletsService');
+    const change = diffWith(new Snippets('docs/guarded-transactions.md').text, 'checkout');
+    await writeFile(example.path, applyChanges(example.code, change));
+    const { DataSource } = load('typeorm');
+    jest.unstable_mockModule('typeorm', () => ({ DataSource }), { virtual: true });
+    const { WalletsService } = await example.load<any>();
+    // With one connection, a call that waits in its transaction, or needs a second one, stops all others.
+    dataSource = await new DataSource({ type: 'postgres', url: database.server.url, poolSize: 1 }).initialize();
+    app = await Test.createTestingModule({
+      imports: [DistributedLockModule.forRoot({ store: new MemoryStore() })],
+      providers: [WalletsService, { provide: DataSource, useValue: dataSource }],
+    }).compile();
+    await app.init();
+    wallets = app.get(WalletsService);
+  });
+  afterAll(() => Promise.all([app.close(), dataSource.destroy(), guide.remove()]));
+  beforeEach(async () => {
+    await database.pool.query(fencingSchemaSql());
+    await database.pool.query('CREATE TABLE entries (wallet int, amount numeric(12, 2))');
+    await database.pool.query('CREATE TABLE paid_orders (id int PRIMARY KEY)');
+    await wallets.add(1, 100);
+  });
+
+  async function saved(): Promise<unknown> {
+    const sql = 'SELECT sum(amount) AS balance, (SELECT count(*)::int FROM paid_orders) AS orders FROM entries';
+    return (await database.pool.query(sql)).rows[0];
+  }
+
+  it('pays as many parallel orders as the wallet covers, beside a deposit and without a warning', async () => {
+    using warn = jest.spyOn(Logger.prototype, 'warn');
+    const checkouts = Array.from({ length: 12 }, (_, order) => wallets.checkout(order, 1, 10));
+    const results = await Promise.allSettled([...checkouts, wallets.add(1, 5)]);
+
+    const errors = results.filter((result) => result.status === 'rejected').map(({ reason }) => reason);
+    expect(errors).toEqual([expect.any(ConflictException), expect.any(ConflictException)]);
+    expect(await saved()).toEqual({ balance: '5.00', orders: 10 });
+    expect(warn).not.toHaveBeenCalled();
+  });
+
+  it('runs again after a rollback, and skips a repeat after the commit', async () => {
+    await database.pool.query('ALTER TABLE paid_orders ADD CONSTRAINT broken CHECK (false)');
+    await expect(wallets.checkout(50, 1, 10)).rejects.toThrow('broken');
+    expect(await saved()).toEqual({ balance: '100.00', orders: 0 });
+
+    await database.pool.query('ALTER TABLE paid_orders DROP CONSTRAINT broken');
+    await wallets.checkout(50, 1, 10);
+    await wallets.checkout(50, 1, 10);
+    expect(await saved()).toEqual({ balance: '90.00', orders: 1 });
   });
 });

@@ -2,6 +2,7 @@ import { expect, it } from '@jest/globals';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { typeErrors } from '../docs/compiler.js';
+import { applyChanges, diffWith } from '../docs/page-diffs.js';
 import { Snippets } from '../docs/snippets.js';
 import { installLibraries } from './application.js';
 import { recipePrograms } from './recipe-programs.js';
@@ -85,6 +86,13 @@ it('The work of fencedTransaction gets the transaction type of each library, als
       await writeFile(file, new Snippets(page).claim("from 'typeorm'").code);
       files.push(file);
     }
+    const checkout = join(folder, 'checkout.ts');
+    const { code } = new Snippets('docs/guarded-writes.md').claim('class WalletsService');
+    await writeFile(
+      checkout,
+      applyChanges(code, diffWith(new Snippets('docs/guarded-transactions.md').text, 'checkout')),
+    );
+    files.push(checkout);
     for (const { line, program } of recipePrograms()) {
       const file = join(folder, `recipe-in-line-${line}.ts`);
       await writeFile(file, program);
