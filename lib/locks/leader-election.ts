@@ -19,7 +19,7 @@ export interface LeaderElectionOptions {
   /**
    * How long the key stays locked if the leader crashes or loses its connection. Then another instance becomes the
    * leader. With a shorter ttl, a shorter pause of the process is enough to lose the leadership. Default: the ttl in
-   * `defaults` of the module, or else 30 s.
+   * `defaults` of the module, or else 30 s. A number means seconds.
    */
   readonly ttl?: Duration;
   /** A name for this election in events, metrics and traces, which don't contain keys. Default: none. */

@@ -84,7 +84,7 @@ export class FaultyStore implements LockStore {
   declare readonly raise?: NonNullable<LockStore['raiseFence']>;
   /** @deprecated Use `onRelease`. */
   declare readonly onFree?: NonNullable<LockStore['onRelease']>;
-  /** @deprecated Use `takeHandOff`. */
+  /** @deprecated The package no longer calls it. */
   declare readonly take?: NonNullable<LockStore['takeHandOff']>;
   /** @deprecated Use `leaveQueue`. */
   declare readonly leave?: NonNullable<LockStore['leaveQueue']>;

@@ -19,7 +19,7 @@ export interface WithLockDecoratorOptions extends Omit<WithLockOptions, 'signal'
   /**
    * How long a client may take to receive a response that the route handler streams or sends to `@Res()`. The lock is
    * held until then. After this time, the connection is closed and the lock is released. Default: 5 minutes. It doesn't
-   * apply to `@Sse()` methods, which `maxHold` can limit.
+   * apply to `@Sse()` methods, which `maxHold` can limit. A number means seconds.
    */
   readonly streamTimeout?: Duration;
   /** The `name` of the lock manager in `DistributedLockModule.forRoot()`. Default: the manager without a name. */

@@ -1,3 +1,4 @@
+import { describe, expect, it } from '@jest/globals';
 import { OncePerMethod } from '../../../lib/common/once-per-method.js';
 
 describe('OncePerMethod', () => {
