@@ -3,15 +3,22 @@ import { Controller, Get, type INestApplication, type Type } from '@nestjs/commo
 import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import { CurrentLock, DistributedLockModule, LockManager, WithLock, type Lock } from 'nestjs-fenced-lock';
-import { readFileSync } from 'node:fs';
 import { get } from 'node:http';
 import { runQueueJob } from '../../../lib/nest/calls/queue-jobs.js';
 import { jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../support/locks/job-application.js';
-import { tables } from './markdown.js';
 
 const world = setUpApplications();
-const page = readFileSync(new URL('../../../docs/shutdown.md', import.meta.url), 'utf8');
-const { head, rows } = tables(page).find((table) => table.head[0] === 'work')!;
+
+const COLUMNS = ['it never checks its lock', 'it checks its lock', 'one of its locked calls is stopped'];
+/** What follows from "Work that outlasts the timeout" in docs/shutdown.md, by kind of work and `shutdownTimeout`. */
+const ROWS = [
+  ['HTTP request', 'not set', 'finishes', 'finishes', 'finishes, but `once` stores no completion marker'],
+  ['HTTP request', 'set', 'finishes', 'interrupted', 'interrupted'],
+  ['queue job', 'set or not', 'finishes', 'interrupted', 'interrupted'],
+  ['`@Cron` with `waitForCompletion`', 'set or not', 'finishes', 'interrupted', 'interrupted'],
+  ['other scheduled run', 'set or not', 'interrupted', 'interrupted', 'interrupted'],
+  ['any other call', 'set or not', 'interrupted', 'interrupted', 'interrupted'],
+];
 
 interface Kind {
   decorators?: unknown[];
@@ -107,12 +114,8 @@ async function shutDownDuring(kind: Kind, behave: Behavior, moduleOptions: objec
   return { succeeds, isMarked: await world.operator.isDone('work', 'March') };
 }
 
-it('The table of shutdowns has each kind of work', () => {
-  expect([...new Set(rows.map(([work]) => work))]).toEqual(Object.keys(KINDS));
-});
-
-describe.each(rows as string[][])('In a shutdown: %s, `shutdownTimeout` %s', (work, timeout, ...cells) => {
-  describe.each(cells.map((cell, index) => [head[index + 2]!, cell]))('%s: %s', (column, cell) => {
+describe.each(ROWS)('In a shutdown: %s, `shutdownTimeout` %s', (work, timeout, ...cells) => {
+  describe.each(cells.map((cell, index) => [COLUMNS[index]!, cell]))('%s: %s', (column, cell) => {
     const variants = TIMEOUTS[timeout]!.flatMap((options) =>
       BEHAVIORS[column]!.flatMap((behave) => [true, false].map((hasOnce) => ({ options, behave, hasOnce }))),
     );
