@@ -2,7 +2,7 @@ import { afterAll, beforeAll, expect, it, jest } from '@jest/globals';
 import { Logger, type ModuleMetadata, type Type } from '@nestjs/common';
 import { ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
-import { DistributedLockModule, LockManager, MemoryStore, type LockStore } from 'nestjs-fenced-lock';
+import { DistributedLockModule, LockManager, MemoryStore, type LockDefaults, type LockStore } from 'nestjs-fenced-lock';
 import { FaultyStore } from 'nestjs-fenced-lock/testing';
 import { onTestFinished } from '../../support/on-test-finished.js';
 import { Snippets } from './snippets.js';
@@ -12,8 +12,8 @@ const snippets = new Snippets('docs/scheduled-jobs.md');
 beforeAll(() => snippets.write());
 afterAll(() => snippets.remove());
 
-function compile(store: LockStore, classes: ModuleMetadata) {
-  const imports = [ScheduleModule.forRoot(), DistributedLockModule.forRoot({ store })];
+function compile(store: LockStore, classes: ModuleMetadata, defaults: LockDefaults = {}) {
+  const imports = [ScheduleModule.forRoot(), DistributedLockModule.forRoot({ store, defaults })];
   return Test.createTestingModule({ imports, ...classes }).compile();
 }
 
@@ -57,7 +57,7 @@ it('The page on scheduled jobs shows an added interval that runs on one instance
   const store = new FaultyStore(new MemoryStore());
   const poll = jest.fn(async () => undefined);
   for (let instance = 0; instance < 2; instance++) {
-    const app = await (await compile(store, { providers: [PollingService] })).init();
+    const app = await (await compile(store, { providers: [PollingService] }, { wait: '1m' })).init();
     onTestFinished(() => app.close());
     app.get(PollingService).start(10_000, poll);
     await jest.advanceTimersByTimeAsync(4000);

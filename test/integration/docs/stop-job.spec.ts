@@ -14,7 +14,7 @@ const commands = codeBlocks(section!, 'sh')[0]!
   .code.trim()
   .replace(/--at \S+/, `--at ${DUE.toISOString()}`)
   .split('\n')
-  .map((line) => line.split(' ').slice(2));
+  .map((line) => line.split(' ').slice(1));
 
 async function run(words: readonly string[]): Promise<string> {
   const [command, flags] = words[0] === 'release' ? [release, ['--yes']] : [jobs, []];

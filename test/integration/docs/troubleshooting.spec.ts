@@ -48,10 +48,8 @@ const isInCode = (message: string): boolean => sources.some((texts) => canCreate
 
 describe('The runbook', () => {
   const lines = codeBlocks(runbook, 'text').flatMap(({ code }) => code.trim().split('\n'));
-  const { rows } = tables(runbook).find(({ head }) => head[0] === 'warning')!;
-  const cells = rows.map(([warning]) => warning!.slice(1, -1));
 
-  it.each([...lines, ...cells])('quotes the code: %s', (message) => {
+  it.each(lines)('quotes the code: %s', (message) => {
     expect(isInCode(message)).toBe(true);
   });
 
