@@ -1,6 +1,9 @@
+import { isNativeError } from 'node:util/types';
 import { toPrintable } from './printable.js';
 
 const LONGEST_SHOWN = 80;
+const STACK_FRAME = /^\s+at /;
+const ERROR_FIELDS = ['code', 'message', 'error', 'err'];
 
 function shorten(text: string): string {
   return text.length > LONGEST_SHOWN ? `${text.slice(0, LONGEST_SHOWN)}…` : text;
@@ -22,7 +25,43 @@ export function describeValue(value: unknown): string {
 
 /** Returns the message of an error from outside this module, without the credentials in it. */
 export function messageOf(error: unknown): string {
-  const text = error instanceof Error ? error.message : String(error);
+  return redact(error instanceof Error ? error.message : describeThrown(error));
+}
+
+/** Like `messageOf`, but with the name and the stack of the error, if it has them. */
+export function stackOf(error: unknown): string {
+  const stack = findError(error)?.stack;
+  if (typeof stack !== 'string' || stack === '') return redact(describeThrown(error));
+  // The path of a package such as `@nestjs/core` looks like an address with credentials.
+  return stack
+    .split('\n')
+    .map((line) => (STACK_FRAME.test(line) ? line : redact(line)))
+    .join('\n');
+}
+
+/** Some clients reject with an object around their error, such as `{ err, url }` for RabbitMQ. */
+function findError(thrown: unknown): Error | undefined {
+  const { err, error, cause } = Object(thrown) as Record<string, unknown>;
+  return [thrown, err, error, cause].find((value): value is Error => value instanceof Error || isNativeError(value));
+}
+
+/** Shows only the fields of a plain object that describe an error, because any other one can be a password. */
+function describeThrown(thrown: unknown): string {
+  if (!lacksText(thrown)) return String(thrown);
+  const inner = findError(thrown);
+  if (inner) return String(inner);
+  const parts = ERROR_FIELDS.map((name) => thrown[name]).filter((value) => ['string', 'number'].includes(typeof value));
+  return parts.join(': ') || `an object with the fields { ${shorten(Object.keys(thrown).join(', '))} }`;
+}
+
+/** Whether `String()` would throw, or say nothing about the value. */
+function lacksText(value: unknown): value is Record<string, unknown> {
+  if (typeof value !== 'object' || value === null) return false;
+  const object: { readonly toString?: () => string } = value;
+  return typeof object.toString !== 'function' || object.toString() === '[object Object]';
+}
+
+function redact(text: string): string {
   return text.replace(/\S+/g, (word) => {
     const colon = word.indexOf(':');
     return colon >= 0 && /[@=]/.test(word.slice(colon)) ? withoutCredentials(word) : word;

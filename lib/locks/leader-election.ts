@@ -1,9 +1,9 @@
 import { inspect } from 'node:util';
 import type { Duration } from '../common/duration.js';
-import { LockOptionsError, LockShutdownError } from '../common/errors.js';
+import { LockLostError, LockOptionsError, LockShutdownError } from '../common/errors.js';
 import { toKeys } from '../common/lock-key.js';
 import { pause } from '../common/promises.js';
-import { quote } from '../common/redact.js';
+import { quote, stackOf } from '../common/redact.js';
 import type { Keys } from './acquiring/acquirer.js';
 import { ElectionFailures } from './election-failures.js';
 import type { HeldLock } from './holding/held-lock.js';
@@ -177,7 +177,10 @@ export class LeaderElector implements Election {
     let outcome: 'ended' | 'failed' = 'ended';
     log.info(`This instance is now the leader for ${quote(lock.key)} (token ${lock.fencingToken}).`);
     const leading = call('onLeadershipAcquired').catch((error: unknown) => {
-      if (lock.isInterruption(error)) return;
+      if (lock.isInterruption(error)) {
+        if (!lock.isAbortOrLoss(error)) log.warn(describeLateError(lock, error));
+        return;
+      }
       outcome = 'failed';
       const failure = describeFailure('onLeadershipAcquired', error);
       if (this.#stopped.signal.aborted) log.warn(failure);
@@ -238,13 +241,32 @@ class LeaderLock extends ReentrantLock {
    */
   isInterruption(error: unknown): boolean {
     if (!this.signal.aborted) return false;
-    return !this.#isReleasedByLeader || (error as Error | undefined)?.name === 'AbortError';
+    return !this.#isReleasedByLeader || isAbortError(error);
   }
+
+  /** Whether the error says only that this leadership has ended. */
+  isAbortOrLoss(error: unknown): boolean {
+    if (error instanceof LockLostError) return error.key === this.key;
+    if (!isAbortError(error)) return false;
+    // Node.js passes the reason of the signal as the cause. For a last save, that can be its own timeout.
+    return error.cause === undefined || error.cause === this.signal.reason || isAbortError(error.cause);
+  }
+}
+
+function isAbortError(error: unknown): error is Error {
+  return (error as Error | undefined)?.name === 'AbortError';
 }
 
 /** Contains the stack of the error, because nobody else logs it. */
 function describeFailure(callback: keyof LeaderCallbacks, error: unknown): string {
-  return `${callback} has failed: ${(error instanceof Error && error.stack) || String(error)}`;
+  return `${callback} has failed: ${stackOf(error)}`;
+}
+
+function describeLateError({ key }: Lock, error: unknown): string {
+  return (
+    `onLeadershipAcquired has thrown after the leadership for ${quote(key)} had ended, which doesn't count as a failure of the leader. ` +
+    `If the error only reports the abort, catch it. Otherwise, check for unfinished work. ${stackOf(error)}`
+  );
 }
 
 function describeUnfinishedWork({ key }: Lock, callback: keyof LeaderCallbacks): string {

@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockBusyError } from '../../../lib/common/errors.js';
-import { describeParameter, messageOf } from '../../../lib/common/redact.js';
+import { describeParameter, messageOf, stackOf } from '../../../lib/common/redact.js';
 import { describeStalledHolder, type StalledHolder } from '../../../lib/locks/acquiring/stalled-holders.js';
 
 describe.each(['9b', '202e', '2028'])('A key with the character U+%s', (code) => {
@@ -21,4 +21,21 @@ describe.each(['9b', '202e', '2028'])('A key with the character U+%s', (code) =>
 it.each(['password', 'Password', 'PASSWD', 'Pwd'])('No part of the parameter %s is shown', (name) => {
   expect(messageOf(new Error(`no answer from redis://cache;${name}=secret`))).toBe('no answer from …');
   expect(describeParameter('cret', `redis://cache?${name}=se&cret`)).not.toContain('cret');
+});
+
+it.each<[string, unknown, string]>([
+  ['a wrapped error', { err: new Error('closed'), url: { password: 'secret' } }, 'Error: closed'],
+  ['a message', { code: 14, message: 'no amqp://shop:secret@broker', token: 'secret' }, '14: no amqp://broker'],
+  ['unknown fields', { user: 'shop', password: 'secret' }, 'an object with the fields { user, password }'],
+  ['no prototype', Object.assign(Object.create(null), { message: 'closed' }), 'closed'],
+  ['its own text', { toString: () => 'closed' }, 'closed'],
+])('A thrown object with %s is described without its secrets', (_, thrown, text) => {
+  expect(messageOf(thrown)).toBe(text);
+  expect(stackOf(thrown).split('\n')[0]).toBe(text);
+});
+
+it('A stack keeps its frames, but not the credentials in its message', () => {
+  const frame = '    at connect (file:///app/node_modules/@nestjs/microservices/client.js:1:2)';
+  const error = Object.assign(new Error(), { stack: `Error: no amqp://shop:secret@broker\n${frame}` });
+  expect(stackOf(error)).toBe(`Error: no amqp://broker\n${frame}`);
 });
