@@ -74,6 +74,34 @@ describe('LockingTestingModule', () => {
       await app.close();
     });
 
+    it('takes a key from all of its readers', async () => {
+      const { app, locks } = await start();
+      const read = () => app.get(LockManager).acquire('prices', { mode: 'shared' });
+      const readers = [await read(), await read()];
+      await locks.expectLocked('prices');
+      await locks.loseLock('prices');
+      expect(readers.map(({ loss }) => loss?.reason)).toEqual(['disconnected', 'disconnected']);
+      await locks.expectFree('prices');
+      await app.close();
+    });
+
+    it('finds each slot of a key, and takes one at a time', async () => {
+      const { app, locks } = await start();
+      const takeSlot = () => app.get(LockManager).acquire('pool', { slots: 3 });
+      const holders = [await takeSlot(), await takeSlot(), await takeSlot()];
+      await using _ = await locks.holdElsewhere('pool:other');
+      for (const remaining of [2, 1, 0]) {
+        await locks.expectLocked('pool');
+        await locks.loseLock('pool');
+        expect(holders.filter(({ held }) => held)).toHaveLength(remaining);
+        // Like `isLocked`, this looks only at the first slot.
+        await locks.expectFree('pool');
+      }
+      await expect(locks.expectLocked('pool')).rejects.toThrow(/the key is free/);
+      await expect(locks.loseLock('pool')).rejects.toThrow(/the key is free/);
+      await app.close();
+    });
+
     it('works with a manual clock', async () => {
       const clock = new ManualRuntime();
       const { app, service, locks } = await start({ clock, defaults: { wait: '5s' } });
