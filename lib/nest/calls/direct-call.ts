@@ -1,4 +1,5 @@
 import { leaveUndone } from '../../locks/holding/held-lock.js';
+import type { Lock } from '../../locks/lock.js';
 import { isResolver } from '../internals/handler-metadata.js';
 import { callForRequest } from './http-call.js';
 import type { Caller, MethodCall } from './method-call.js';
@@ -10,12 +11,16 @@ import { callAsObservable } from './observable-call.js';
  */
 export const directCaller: Caller = { call: callDirectly };
 
-/** Holds the lock until the promise or the Observable of the method has ended, or its HTTP response has been sent. */
-export function callDirectly(call: MethodCall): unknown {
-  if (call.method.returnsObservable) return callAsObservable(call);
+/**
+ * Holds the lock until the promise or the Observable of the method has ended, or its HTTP response has been sent.
+ * @param onSuccess called when the method has ended without an error. Not for HTTP, where the response decides that.
+ */
+export function callDirectly(call: MethodCall, onSuccess?: (lock: Lock) => void): unknown {
+  if (call.method.returnsObservable) return callAsObservable(call, onSuccess);
   if (call.response) return callForRequest(call, call.response);
   return call.withLock(async (lock) => {
     const result = await call.invokeAsync(lock);
+    onSuccess?.(lock);
     // GraphQL treats a returned error like a thrown one.
     if (result instanceof Error && isResolver(call.handler)) leaveUndone(lock);
     return call.refuseStream(result);

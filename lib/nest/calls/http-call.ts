@@ -28,9 +28,9 @@ export function callForRequest(call: MethodCall, response: HttpResponse): Promis
         const streamed = new StreamedResult(call, lock, result);
         // Nest sends the response only when it has the result.
         resolve(streamed.value);
-        await waitUntilSent(response, lock);
+        await response.waitForEnd();
         removeLimits();
-        return await streamed.responseEnded();
+        return await streamed.responseEnded(response);
       } finally {
         removeLimits?.();
       }
@@ -87,10 +87,4 @@ export function limitResponse(call: MethodCall, response: HttpResponse, lock: Lo
     removeLossListener();
     stopTimer();
   };
-}
-
-/** Work whose response reports an error or breaks off is not done, because the client sends its request again. */
-export async function waitUntilSent(response: HttpResponse, lock: Lock): Promise<void> {
-  await response.waitForEnd();
-  if (response.hasErrorStatus || !response.isComplete) leaveUndone(lock);
 }

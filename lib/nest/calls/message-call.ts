@@ -14,10 +14,11 @@ import type { Caller, MethodCall } from './method-call.js';
  */
 export const messageCaller: Caller = {
   call(call) {
-    currentDelivery()?.handlerCalled(call.args);
+    const delivery = currentDelivery();
+    delivery?.handlerCalled(call.args);
     const index = isGrpcStreamMethod(call.handler) ? call.args.findIndex(isObservable) : -1;
     if (index >= 0) call.args[index] = keepUntilRead(call.args[index] as Observable<unknown>);
-    const result = callDirectly(call);
+    const result = callDirectly(call, (lock) => delivery?.handlerSucceeded(lock));
     return call.method.workNameOf && isObservable(result) ? emitOutsideOfLock(result) : result;
   },
 

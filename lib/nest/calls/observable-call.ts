@@ -3,12 +3,15 @@ import { leaveUndone } from '../../locks/holding/held-lock.js';
 import type { Lock } from '../../locks/lock.js';
 import { isServerSentEvents } from '../internals/handler-metadata.js';
 
-import { callForRequest, limitResponse, waitUntilSent } from './http-call.js';
+import { callForRequest, limitResponse } from './http-call.js';
 import { type MethodCall } from './method-call.js';
 import { ObservableWork } from './observable-work.js';
 
 /** For a method that returns an Observable. Each subscription acquires the lock and calls the method. */
-export function callAsObservable(call: MethodCall): Observable<unknown> | Promise<unknown> {
+export function callAsObservable(
+  call: MethodCall,
+  onSuccess?: (lock: Lock) => void,
+): Observable<unknown> | Promise<unknown> {
   if (call.response && isServerSentEvents(call.handler)) {
     // With an Observable, Nest would send the status of the event stream before it is known whether the key is busy.
     return callForRequest(call, call.response).then((events) => events ?? EMPTY);
@@ -16,10 +19,10 @@ export function callAsObservable(call: MethodCall): Observable<unknown> | Promis
   const { response } = call;
   // With `once`, the outcome of the handler counts, also if an interceptor has stopped waiting for it.
   if (response && call.method.workNameOf) return defer(() => callForRequest(call, response));
-  return new Observable((subscriber) => subscribe(call, subscriber));
+  return new Observable((subscriber) => subscribe(call, subscriber, onSuccess));
 }
 
-function subscribe(call: MethodCall, subscriber: Subscriber<unknown>): void {
+function subscribe(call: MethodCall, subscriber: Subscriber<unknown>, onSuccess?: (lock: Lock) => void): void {
   const response = call.response;
   const controller = new AbortController();
   subscriber.add(() => controller.abort());
@@ -28,12 +31,14 @@ function subscribe(call: MethodCall, subscriber: Subscriber<unknown>): void {
     const work = new ObservableWork(call, lock, subscriber);
     work.start(() => invokeForObservable(call, lock));
     const lastValue = await work.outcome;
+    onSuccess?.(lock);
     if (!response) return void call.refuseStream(lastValue);
     if (!response.isStreamed(lastValue)) return;
     const removeLimits = limitResponse(call, response, lock);
     // Nest sends the last value only when the Observable has completed.
     subscriber.complete();
-    await waitUntilSent(response, lock);
+    await response.waitForEnd();
+    if (response.hasFailed) leaveUndone(lock);
     removeLimits();
   };
   const onSkip = (): void => {

@@ -2,15 +2,15 @@ import { AsyncResource } from 'node:async_hooks';
 import { Subscription, type Observable, type Subscriber, type Unsubscribable } from 'rxjs';
 import { formatDuration } from '../../common/format-duration.js';
 import { waitAtMost } from '../../common/promises.js';
-import { messageOf, quote } from '../../common/redact.js';
+import { messageOf } from '../../common/redact.js';
 import { systemRuntime, type Runtime } from '../../common/runtime.js';
 import { HeldLock } from '../../locks/holding/held-lock.js';
 import type { Lock } from '../../locks/lock.js';
 import { isMessageHandler, isResolver } from '../internals/handler-metadata.js';
 import { lacksTeardown, partsOf, watchLastSteps } from '../internals/subscriptions.js';
 import { isUnaryCall } from '../internals/transports/grpc.js';
-import type { LockedMethod } from '../locked-method.js';
 import { currentDelivery } from '../messages/delivery.js';
+import { warnOfCancellation } from './cancellation-warnings.js';
 import { logger } from './logger.js';
 import type { MethodCall } from './method-call.js';
 
@@ -34,8 +34,6 @@ const CALLER_HAS_LEFT =
  */
 type State = 'starting' | 'waiting' | 'passing' | 'streaming' | 'abandoned' | 'stopping' | 'ended';
 
-const methodsWithWarning = new WeakSet<LockedMethod>();
-
 /**
  * One subscription to the Observable of a locked method. It decides when the work has ended, which can be later than
  * the subscription of the caller, because unsubscribing doesn't stop a promise.
@@ -48,8 +46,9 @@ export class ObservableWork implements Unsubscribable {
   readonly #limits = new Subscription();
   /** Undefined for a call that shares the lock of an outer call. */
   readonly #ownLock: HeldLock | undefined;
+  readonly #delivery = currentDelivery();
   /** Such a call gets the first value as its answer, and Nest unsubscribes a moment later. */
-  readonly #isUnaryGrpcCall = isUnaryCall(currentDelivery()?.args ?? []);
+  readonly #isUnaryGrpcCall = isUnaryCall(this.#delivery?.args ?? []);
   #state: State = 'starting';
   #lastValue: unknown;
   #resolve!: (lastValue: unknown) => void;
@@ -144,8 +143,14 @@ export class ObservableWork implements Unsubscribable {
       this.#cancel();
     });
     this.#limits.add(this.#runtime.timers.start(giveUp, LONGEST_WAIT_MS));
-    if (this.#hasOnce) this.#state = 'abandoned';
+    if (this.#hasOnce) this.#continueWithoutCaller();
     else void this.#stop().then(() => this.#succeed());
+  }
+
+  #continueWithoutCaller(): void {
+    this.#state = 'abandoned';
+    this.#delivery?.workOutlastsCaller();
+    warnOfCancellation(this.call, this.lock, 'continued');
   }
 
   /** Starts no further step, and resolves when the running ones have ended, such as the promises of `mergeMap`. */
@@ -170,8 +175,9 @@ export class ObservableWork implements Unsubscribable {
   /** The client of a handler asks again. But the caller of a service may have been saving the value as its result. */
   #cancelAfterValue(): void {
     const { handler } = this.call;
-    if ((isMessageHandler(handler) && !this.#isUnaryGrpcCall) || isResolver(handler)) return this.#cancel();
-    if (this.#ownLock?.awaitsMark) this.#warnOfMarker();
+    const hasClient = (isMessageHandler(handler) && !this.#isUnaryGrpcCall) || isResolver(handler);
+    if (this.#ownLock?.awaitsMark) warnOfCancellation(this.call, this.lock, hasClient ? 'undone' : 'done');
+    if (hasClient) return this.#cancel();
     this.#succeed();
     this.#ownLock?.abortRemainingWork(CALLER_HAS_LEFT);
   }
@@ -228,16 +234,6 @@ export class ObservableWork implements Unsubscribable {
     logger.warn(
       `The Observable of ${this.call.instanceName} has not ended ${formatDuration(LONGEST_WAIT_MS)} after its caller had left, so its lock is released. ` +
         'A promise behind it would now run without the lock, so make a method async if it writes. If it only reads, add `finalize` directly after its promise or iterator, so that a caller that unsubscribes frees the key at once.',
-    );
-  }
-
-  #warnOfMarker(): void {
-    if (methodsWithWarning.has(this.call.method)) return;
-    methodsWithWarning.add(this.call.method);
-    logger.warn(
-      `The caller of ${this.call.instanceName} has unsubscribed after a value, but before the Observable had completed. ` +
-        `The work for the key ${quote(this.lock.key)} counts as done, so its remaining steps never run. ` +
-        'If the first value is the result, end the Observable of the method with `take(1)`. Otherwise, make the method async.',
     );
   }
 }

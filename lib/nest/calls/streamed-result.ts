@@ -2,12 +2,17 @@ import { AsyncResource } from 'node:async_hooks';
 import { isObservable, Observable, type Subscriber, type Subscription } from 'rxjs';
 import { OncePerMethod } from '../../common/once-per-method.js';
 import { afterPromises } from '../../common/runtime.js';
-import { leaveUndone } from '../../locks/holding/held-lock.js';
+import { HeldLock, leaveUndone } from '../../locks/holding/held-lock.js';
 import type { Lock } from '../../locks/lock.js';
 import { isServerSentEvents } from '../internals/handler-metadata.js';
+import { warnOfCancellation } from './cancellation-warnings.js';
+import type { HttpResponse } from './http-response.js';
 import { logger } from './logger.js';
 import type { MethodCall } from './method-call.js';
 import { ObservableWork } from './observable-work.js';
+
+/** How many of its events an `@Sse()` route with `once` has sent, or that its Observable has failed. */
+type SentEvents = 'none' | 'some' | 'all' | 'failed';
 
 const missingSubscriptions = new OncePerMethod(logger);
 
@@ -20,7 +25,7 @@ export class StreamedResult {
   readonly value: unknown;
   readonly #context = new AsyncResource('LockedResponse');
   readonly #isEventStream: boolean;
-  #hasSentAllEvents = false;
+  #sentEvents: SentEvents = 'none';
   #work: ObservableWork | undefined;
 
   constructor(
@@ -34,17 +39,24 @@ export class StreamedResult {
   }
 
   /** Call this when the response has ended. Resolves when the lock can be released. */
-  async responseEnded(): Promise<void> {
+  async responseEnded(response: HttpResponse): Promise<void> {
+    if (this.#isEventStream && isObservable(this.value)) return this.#eventStreamEnded(response);
+    if (response.hasFailed) leaveUndone(this.lock);
     if (!isObservable(this.value)) return;
-    if (this.#isEventStream) {
-      // Nest ends an event stream with the status 200, even after an error or a disconnect.
-      if (!this.#hasSentAllEvents) leaveUndone(this.lock);
-    } else {
-      // If the client had left before the handler returned, Nest may have yet to subscribe.
-      await new Promise<void>(afterPromises);
-      if (this.#work) await this.#work.outlastClient();
-      else this.#warnOfMissingSubscription();
-    }
+    // If the client had left before the handler returned, Nest may have yet to subscribe.
+    await new Promise<void>(afterPromises);
+    if (this.#work) await this.#work.outlastClient();
+    else this.#warnOfMissingSubscription();
+  }
+
+  /** Nest ends an event stream with the status 200, even after an error or a disconnect. */
+  #eventStreamEnded(response: HttpResponse): void {
+    if (this.#sentEvents === 'all' && !response.hasFailed) return;
+    const { call, lock } = this;
+    // After a loss, the package itself has closed the connection.
+    const hasCallerLeft = this.#sentEvents === 'some' && !lock.loss;
+    if (hasCallerLeft && lock instanceof HeldLock && lock.awaitsMark) warnOfCancellation(call, lock, 'undone');
+    leaveUndone(lock);
   }
 
   /** Only a subscription shows whether a promise is running, but it would start work that Nest has dropped. */
@@ -77,15 +89,19 @@ export class StreamedResult {
   #forwardEvents(events: Observable<unknown>, subscriber: Subscriber<unknown>): Subscription {
     if (!this.call.method.workNameOf) return events.subscribe(subscriber);
     const onLastEvent = (): void => {
-      this.#hasSentAllEvents = !this.call.response!.isDisconnected;
+      if (!this.call.response!.isDisconnected) this.#sentEvents = 'all';
     };
     return events.subscribe({
       next: (event) => {
+        if (this.#sentEvents === 'none') this.#sentEvents = 'some';
         subscriber.next(event);
         // An interceptor with `take` has all the events that it wants.
         if (subscriber.closed) onLastEvent();
       },
-      error: (error: unknown) => subscriber.error(error),
+      error: (error: unknown) => {
+        if (this.#sentEvents !== 'all') this.#sentEvents = 'failed';
+        subscriber.error(error);
+      },
       complete: () => {
         onLastEvent();
         subscriber.complete();

@@ -3,7 +3,7 @@ import { HttpException } from '@nestjs/common';
 import { LockManager } from 'nestjs-fenced-lock';
 import { Readable } from 'node:stream';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { defer, from, startWith, Subject } from 'rxjs';
+import { defer, from, mergeMap, startWith, Subject } from 'rxjs';
 import { deferred } from './deferred.js';
 import { startApplication, type Caller, type EndingsApplication, type Handler } from './endings-application.js';
 
@@ -224,6 +224,40 @@ describe.each<Caller>([...REQUESTS, 'SSE'])('A locked handler for %s', (caller) 
       });
     },
   );
+});
+
+describe('A route whose client disconnects', () => {
+  const NO_MARKER = expect.stringMatching(/Payments\.pay has unsubscribed.*no completion marker.*async service/);
+  const staysOpen = () => new Subject().pipe(startWith('done'));
+  const savesMarker = () => from(LockManager.current()!.complete()).pipe(mergeMap(staysOpen));
+  let application: EndingsApplication;
+  afterEach(() => application.app.close());
+
+  it.each<[string, Caller, boolean, (work: Promise<string>) => unknown, unknown[]]>([
+    ['warns after an event', 'SSE', true, staysOpen, [NO_MARKER]],
+    ['is silent without `once`', 'SSE', false, staysOpen, []],
+    ['is silent before the first event', 'SSE', true, () => new Subject(), []],
+    ['is silent after the last event', 'SSE', true, () => from(['done']), []],
+    ['is silent after an error', 'SSE', true, () => withProgress(Promise.reject(declined())), []],
+    ['is silent if it has saved its marker itself', 'SSE', true, savesMarker, []],
+    ['is silent if it is no event stream', 'Express', true, withProgress, []],
+  ])('%s', async (_, caller, hasOnce, createValues, expected) => {
+    const [begun, work] = [deferred(), deferred<string>()];
+    const body = () => {
+      begun.resolve();
+      return createValues(work.promise);
+    };
+    application = await startApplication(caller, [{ name: 'pay', form: 'Observable', hasOnce, body }]);
+    const warnings: string[] = [];
+    application.app.useLogger({ log() {}, error() {}, warn: (message: string) => warnings.push(message) });
+    const disconnect = application.call('pay');
+    await begun.promise;
+    await letServerReact();
+    await disconnect();
+    work.resolve('paid');
+    await application.app.get(LockManager).withLock('pay', { wait: '20s' }, () => undefined);
+    expect(warnings.filter((warning) => warning.includes('Payments.pay'))).toEqual(expected);
+  });
 });
 
 describe.each(HTTP)('An async route on %s that resolves with an Observable', (caller) => {

@@ -3,6 +3,7 @@ import { Logger } from '@nestjs/common';
 import { Mutation } from '@nestjs/graphql';
 import { MessagePattern } from '@nestjs/microservices';
 import { LockManager, WithLock } from 'nestjs-fenced-lock';
+import { setTimeout } from 'node:timers/promises';
 import * as rx from 'rxjs';
 import { Observable } from 'rxjs';
 import { managerProperty } from '../../../lib/nest/decorators/inject-lock-manager.decorator.js';
@@ -11,6 +12,8 @@ import { manualLocks, steal } from '../../support/locks/manual-locks.js';
 type Source = () => Observable<unknown>;
 
 const ONCE = { once: 'pay' };
+const GOES_ON = expect.stringMatching(/Wallet\.pay has unsubscribed.*goes on.*inside the method.*remove `once`/);
+const NO_MARKER = expect.stringMatching(/Wallet\.pay has unsubscribed.*no completion marker.*async service/);
 
 let setup: ReturnType<typeof manualLocks>;
 let logs: string[];
@@ -21,6 +24,7 @@ beforeEach(() => {
   setup = manualLocks();
   logs = [];
   startedSteps = 0;
+  jest.spyOn(Logger.prototype, 'debug').mockReturnValue();
   for (const level of ['warn', 'error'] as const) {
     jest.spyOn(Logger.prototype, level).mockImplementation((message) => void logs.push(message));
   }
@@ -49,6 +53,7 @@ const request = (ms: number) =>
   new Observable((subscriber) => setup.runtime.timers.start(() => rx.of('reply').subscribe(subscriber), ms));
 const failingStep = (ms: number) => step(ms).then(() => Promise.reject(new Error('Declined.')));
 const threeSteps = () => rx.range(0, 3).pipe(rx.concatMap(() => step()));
+const warningsFor = (options: object) => (options === ONCE ? [GOES_ON] : []);
 const advance = (ms: number) => setup.runtime.advance(ms);
 const isBusy = async () => (await setup.memory.inspect('account')).locked;
 const isDone = (key = 'account') => setup.locks.isDone(key, 'pay');
@@ -115,14 +120,14 @@ describe('A locked Observable whose caller leaves while a promise runs', () => {
   it('completes work with `once`, and leaves its marker', async () => {
     await leaveAfter(100, locked(threeSteps, ONCE));
     await expectBusyFor(2900);
-    expect([await isDone(), logs]).toEqual([true, []]);
+    expect([await isDone(), logs]).toEqual([true, [GOES_ON]]);
   });
 
   it('completes the work with `once` of a locked Observable that it calls', async () => {
     const source = () => locked(threeSteps, ONCE, 'inner');
     await leaveAfter(100, locked(source));
     await expectBusyFor(2900);
-    expect([await isDone('inner'), startedSteps, logs]).toEqual([true, 3, []]);
+    expect([await isDone('inner'), startedSteps, logs]).toEqual([true, 3, [GOES_ON]]);
   });
 
   it.each<[string, Source, object]>([
@@ -132,7 +137,10 @@ describe('A locked Observable whose caller leaves while a promise runs', () => {
   ])('logs the error of %s', async (_, source, options) => {
     await leaveAfter(100, locked(source, options));
     await expectBusyFor(900);
-    expect([await isDone(), logs]).toEqual([false, [expect.stringMatching(/^Wallet\.pay has failed.*Declined/)]]);
+    expect([await isDone(), logs]).toEqual([
+      false,
+      [...warningsFor(options), expect.stringMatching(/^Wallet\.pay has failed.*Declined/)],
+    ]);
   });
 
   it.each<[string, Source, object]>([
@@ -143,7 +151,10 @@ describe('A locked Observable whose caller leaves while a promise runs', () => {
     await leaveAfter(100, locked(source, options));
     await expectBusyFor(30_000);
     expect([await isDone(), signal.aborted]).toEqual([false, true]);
-    expect(logs).toEqual([expect.stringMatching(/Wallet\.pay has not ended.*async.*`finalize`/)]);
+    expect(logs).toEqual([
+      ...warningsFor(options),
+      expect.stringMatching(/Wallet\.pay has not ended.*async.*`finalize`/),
+    ]);
   });
 
   it('starts no further step after it has lost its lock', async () => {
@@ -151,7 +162,7 @@ describe('A locked Observable whose caller leaves while a promise runs', () => {
     await leaveAfter(100, locked(source, ONCE));
     await steal(setup.memory, 'account');
     await advance(60_000);
-    expect([startedSteps, await isDone(), logs]).toEqual([1, false, []]);
+    expect([startedSteps, await isDone(), logs]).toEqual([1, false, [GOES_ON]]);
   });
 
   it('is completed during a shutdown', async () => {
@@ -235,7 +246,7 @@ describe('A locked Observable with its own teardown, whose caller leaves while a
     const source = () => withFinalize(twoSteps(), jest.fn());
     await leaveAfter(100, locked(source, ONCE));
     await expectBusyFor(1900);
-    expect([await isDone(), logs]).toEqual([true, []]);
+    expect([await isDone(), logs]).toEqual([true, [GOES_ON]]);
   });
 });
 
@@ -266,7 +277,7 @@ describe('A locked Observable that is cancelled', () => {
     ['resolver', Mutation('pay')],
   ])('leaves no marker after the first value of a %s', async (_, decorator) => {
     await leaveAfter(1500, locked(threeSteps, ONCE, 'account', decorator));
-    expect([await isBusy(), await isDone(), signal.aborted, logs]).toEqual([false, false, true, []]);
+    expect([await isBusy(), await isDone(), signal.aborted, logs]).toEqual([false, false, true, [NO_MARKER]]);
   });
 
   it('leaves its marker after the first value of a service, and warns once', async () => {
@@ -293,5 +304,67 @@ describe('A locked Observable that is cancelled', () => {
       });
     await leaveAfter(100, locked(source));
     expect([await isBusy(), logs]).toEqual([false, [expect.stringContaining('Already closed.')]]);
+  });
+});
+
+describe('The warning about a caller that has left', () => {
+  function asyncService() {
+    class Payments {
+      readonly saved: string[] = [];
+
+      @WithLock('payment', { ...ONCE, wait: '5s' })
+      async pay(): Promise<void> {
+        await step();
+        this.saved.push('receipt');
+      }
+    }
+    return Object.assign(new Payments(), { [managerProperty()]: setup.locks });
+  }
+
+  it('appears once for each decision about a method', async () => {
+    let calls = 0;
+    const values = locked(threeSteps, { once: () => `pay ${calls++}` }, 'account', MessagePattern('pay'));
+    for (const ms of [100, 100, 1500, 1500]) {
+      await leaveAfter(ms, values);
+      await advance(3000);
+    }
+    expect(logs).toEqual([GOES_ON, NO_MARKER]);
+  });
+
+  it.each<[string, Source, object]>([
+    ['has no `once`', threeSteps, {}],
+    ['has completed', () => rx.from(step()), ONCE],
+    ['has saved its marker itself', () => rx.concat(LockManager.current()!.complete(), threeSteps()), ONCE],
+  ])("doesn't appear for a handler that %s", async (_, source, options) => {
+    await leaveAfter(1500, locked(source, options, 'account', MessagePattern('pay')));
+    expect([await isBusy(), logs]).toEqual([false, []]);
+  });
+
+  it('ends with an async method that saves its result, which a retry then skips', async () => {
+    const payments = asyncService();
+    const values = rx.defer(() => payments.pay());
+    await leaveAfter(100, values);
+    await leaveAfter(3000, values);
+    expect([payments.saved, logs]).toEqual([['receipt'], []]);
+  });
+
+  it('ends if a handler moves `once` to an async service, which then runs once', async () => {
+    const payments = asyncService();
+    const source = () => rx.from(payments.pay()).pipe(rx.startWith('accepted'));
+    const values = locked(source, {}, 'account', MessagePattern('pay'));
+    await leaveAfter(100, values);
+    await leaveAfter(3000, values);
+    expect([payments.saved, logs]).toEqual([['receipt'], []]);
+  });
+
+  it('ends without `once`, so that `finalize` can abort the promise', async () => {
+    const controller = new AbortController();
+    const source = () =>
+      rx.from(setTimeout(60_000, 'answer', { signal: controller.signal })).pipe(
+        rx.switchMap(() => step()),
+        rx.finalize(() => controller.abort()),
+      );
+    await leaveAfter(100, locked(source));
+    expect([controller.signal.aborted, await isBusy(), startedSteps, logs]).toEqual([true, false, 0, []]);
   });
 });

@@ -25,6 +25,8 @@ class RecordingAcknowledgment implements Acknowledgment {
 
   handlerBegins(): void {}
 
+  dropRepeats(): void {}
+
   accept(): void {
     this.#settle('accepted', 'accepted');
   }
