@@ -7,6 +7,7 @@ import {
   toNodeFailures,
 } from '../common/errors.js';
 import { formatDuration } from '../common/format-duration.js';
+import { OncePerMethod } from '../common/once-per-method.js';
 import { quote } from '../common/redact.js';
 import { queueMicrotask, runInBackground } from '../common/runtime.js';
 import { isFromFuture, timeOfToken } from '../common/token-time.js';
@@ -43,8 +44,7 @@ export class LockWarnings {
   readonly #groups = new Map<string, WarningGroup>();
   /** Locks whose last renewal failed. Renewals are retried often, so only the first failure is logged. */
   readonly #notRenewed = new Set<HeldLock>();
-  /** The labels of locks that were released too early. Each call of the same code would do it again. */
-  readonly #releasedEarly = new Set<string | undefined>();
+  readonly #releasedEarly = new OncePerMethod({ warn: (message) => this.log(message) });
   #futureTokenLoggedAt = Number.NEGATIVE_INFINITY;
 
   constructor(private readonly log: (message: string) => void) {}
@@ -94,9 +94,8 @@ export class LockWarnings {
   }
 
   releasedEarly({ key, label }: HeldLock): void {
-    if (this.#releasedEarly.has(label)) return;
-    this.#releasedEarly.add(label);
-    this.log(
+    this.#releasedEarly.warn(
+      label,
       `Lock ${quote(key)} stays held until its work ends, although \`release()\` was called, because the work could otherwise run twice. ` +
         'If the work is done at that point, call `await lock.complete()` first. If it has failed, throw an error.',
     );

@@ -2,12 +2,19 @@ import { LockOptionsError } from '../../common/errors.js';
 import { pauseAfterConflict } from '../claim-conflicts.js';
 import { hasCode, MYSQL_ROLLBACKS } from '../database-errors.js';
 import { findLibrary } from '../libraries/index.js';
+import { noteClaim, observeGuarded, OWN_TRANSACTION } from '../observed-transactions.js';
 import { FailedCommit, type Database } from './database.js';
-import { cannotJoin, GuardedTransaction, openCalls, toError, type Call, type Request } from './guarded-transaction.js';
+import {
+  cannotJoin,
+  GuardedTransaction,
+  guardedTransactions,
+  openCalls,
+  toError,
+  type Call,
+  type Request,
+} from './guarded-transaction.js';
 import { needsOwnTransaction, runBesideOuter, waitForOuter } from './nesting.js';
 
-/** By what their work has received. */
-const transactions = new WeakMap<object, GuardedTransaction>();
 /** By `Database.exclusive`. */
 const lastTransactions = new WeakMap<object, Promise<unknown>>();
 
@@ -22,9 +29,9 @@ const ignore = (): void => undefined;
 
 /** Runs the work in the guarded transaction that the running code has on `db`, or else in a new one. */
 export async function runGuarded(db: any, request: Request): Promise<unknown> {
-  const given = transactions.get(db);
+  const given = guardedTransactions.get(db);
   if (given?.isOpen) {
-    if (request.join) return given.join(request);
+    if (request.join) return join(given, request);
     const remedy = 'a call that gets the transaction always joins it. Give the database instead of the transaction.';
     throw new LockOptionsError('join', request.join, remedy);
   }
@@ -39,9 +46,14 @@ export async function runGuarded(db: any, request: Request): Promise<unknown> {
   if (needsOwnTransaction(request, callsOfJoinable, joinable)) {
     return runBeside(outerCalls, (joinable && database.fork?.()) ?? database, request);
   }
-  if (joinable) return joinable.join(request);
+  if (joinable) return join(joinable, request);
   // A second transaction could wait for the connection or the rows of the first one, which waits for it.
   throw cannotJoin();
+}
+
+function join(transaction: GuardedTransaction, request: Request): Promise<unknown> {
+  noteClaim(request.claim, observeGuarded(transaction));
+  return transaction.join(request);
 }
 
 function poolOf({ pool, handle }: Database): object {
@@ -71,6 +83,7 @@ async function runNew(database: Database, request: Request): Promise<unknown> {
       'or call `claimFence` in that transaction, before the first read.';
     throw new LockOptionsError('db', 'in a transaction', remedy);
   }
+  noteClaim(request.claim, OWN_TRANSACTION);
   const outerCalls = openCalls();
   for (let conflicts = 0; ; conflicts++) {
     let transaction: GuardedTransaction | undefined;
@@ -81,7 +94,7 @@ async function runNew(database: Database, request: Request): Promise<unknown> {
       await database.transaction(async (guard) => {
         transaction = new GuardedTransaction(database, guard, request, ended);
         // A mock can be its own transaction, and parallel calls with it must not join each other.
-        if (guard.tx !== database.handle) transactions.set(guard.tx, transaction);
+        if (guard.tx !== database.handle) guardedTransactions.set(guard.tx, transaction);
         await (running = transaction.run(outerCalls));
       }, request.libraryOptions);
       // Some libraries resolve at once if the work rolls back, and this rejects then.

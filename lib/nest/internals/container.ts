@@ -16,6 +16,12 @@ export function instancesOf(modules: Iterable<NestModule>): object[] {
     .flatMap(({ isNotMetatype, instance }) => (isNotMetatype || !instance ? [] : [instance]));
 }
 
+/** Returns what the providers supply, each once. Unlike `instancesOf`, this includes values and results of factories. */
+export function providedValues(modules: Iterable<NestModule>): unknown[] {
+  const wrappers = [...modules].flatMap(({ providers }) => [...providers.values()]);
+  return [...new Set(wrappers.map(({ instance }) => instance))];
+}
+
 /** Returns the modules of the application. Undefined for a mock, as tools create it that mock all dependencies. */
 export function modulesOf(moduleRef: unknown): ModulesContainer | undefined {
   if (!(moduleRef instanceof ModuleRef)) return undefined;

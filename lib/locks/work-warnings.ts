@@ -1,0 +1,117 @@
+import { types } from 'node:util';
+import { parallelOption } from '../common/lock-key.js';
+import { OncePerMethod } from '../common/once-per-method.js';
+import { definesMethods, isInspectable } from '../common/passive-reading.js';
+import { quote } from '../common/redact.js';
+import type { LockScope, ObservedTransaction } from './holding/lock-scope.js';
+import type { Work } from './holding/reentry-overlaps.js';
+import type { LockLog } from './lock-warnings.js';
+import type { LockSettings } from './lock.options.js';
+
+/** What JavaScript writes for a value that identifies nothing. */
+const MISSING_VALUES: readonly RegExp[] = [
+  /undefined|Invalid Date|\[object \w+\]/,
+  // A random id can contain these letters, also between `-` and `_`.
+  /(?<![A-Za-z\d])NaN(?![\w-])/,
+  // A name such as `add-not-null` lacks nothing.
+  /(?<=^|:)null(?=$|:)/,
+];
+
+/** Warns of work that its lock doesn't protect as it seems to, once for each method or callback. It changes no result. */
+export class WorkWarnings {
+  readonly #openTransaction: OncePerMethod;
+  readonly #lazyResult: OncePerMethod;
+  readonly #missingId: OncePerMethod;
+  #findCurrentTransactions: () => readonly ObservedTransaction[] = () => [];
+
+  constructor(log: LockLog) {
+    this.#openTransaction = new OncePerMethod(log);
+    this.#lazyResult = new OncePerMethod(log);
+    this.#missingId = new OncePerMethod(log);
+  }
+
+  /** @param find returns the transactions of the running code, as `@Transactional()` begins them */
+  watchTransactions(find: () => readonly ObservedTransaction[]): void {
+    this.#findCurrentTransactions = find;
+  }
+
+  /** Must be called in the async context of the caller, before the release. */
+  workReturned(scope: LockScope, settings: LockSettings, work: Work, result: unknown): void {
+    // The key of a re-entered or transferred lock stays taken.
+    if (scope.handle !== scope.lock || scope.lock.isTransferred) return;
+    try {
+      // The decorator refuses such a result itself, or holds the lock until its end.
+      if (!scope.call) this.#checkResult(scope, work, result);
+      if (needsCommitUnderLock(scope, settings) && this.#isInTransaction(scope)) this.#warnOfTransaction(scope, work);
+    } catch {
+      // The checks ask objects of other packages, whose errors must not fail work that has succeeded.
+    }
+  }
+
+  /**
+   * Must be called when `once` skips a call. An optional part can be missing on purpose, so nothing is refused.
+   * @param work undefined for `acquire`
+   */
+  workSkipped(keys: readonly string[], settings: LockSettings, work: Work | undefined): void {
+    const { once, methodName, isScheduledRun, usesFirstKeyOnly } = settings;
+    // Only a run without its own `once` has that setting. Its time is its id, and all instances but one skip it.
+    const isNamedByTime = isScheduledRun && usesFirstKeyOnly !== undefined;
+    if (once === undefined || isNamedByTime) return;
+    const text = [...keys, once].find((each) => MISSING_VALUES.some((pattern) => pattern.test(each)));
+    if (text === undefined) return;
+    this.#missingId.warn(
+      methodName ?? (work && sourceOf(work)),
+      `\`once\` has skipped ${methodName ?? 'a call'}, but its ${text === once ? '`once` name' : 'key'} ${quote(text)} seems to lack an id. ` +
+        'If so, different work counts as one, and only the first call has run. Pass the id as text or a number, and check which work was skipped. ' +
+        'If the text is intended, keep it, because completed work would run again under another name.',
+    );
+  }
+
+  #checkResult({ lock }: LockScope, work: Work, result: unknown): void {
+    if (!isInspectable(result)) return;
+    const isObservable = definesMethods(result, ['lift', 'subscribe']);
+    if (!isObservable && !types.isGeneratorObject(result)) return;
+    const remedy = isObservable ? 'Await `lastValueFrom(observable)`' : 'Read the generator to its end';
+    this.#lazyResult.warn(
+      sourceOf(work),
+      `A callback of withLock() has returned ${isObservable ? 'an Observable' : 'a generator'}, so its lock ${quote(lock.key)} is released before the values are read. ` +
+        `Work that produces them later runs without the lock. ${remedy} inside of the callback, if that work needs the lock.`,
+    );
+  }
+
+  #isInTransaction({ call, claimedIn }: LockScope): boolean {
+    // A claim shows which transaction has the work.
+    const claimState = claimedIn?.state() ?? 'unknown';
+    if (claimState !== 'unknown') return claimState === 'open';
+    // The transaction of a caller counts as open, unless its library says otherwise.
+    const hasWork = (transaction: ObservedTransaction): boolean =>
+      transaction.state() !== 'ended' && (!claimedIn || claimedIn.id === transaction.id);
+    return call?.findTransactions().some(hasWork) || this.#findCurrentTransactions().some(hasWork);
+  }
+
+  #warnOfTransaction({ call, lock }: LockScope, work: Work): void {
+    const harm = lock.hasOnce
+      ? 'If its work is saved in that transaction, it counts as done even after a rollback.'
+      : 'If the lock protects data of that transaction, the next holder can read old data, and an update is lost.';
+    this.#openTransaction.warn(
+      call?.method ?? sourceOf(work),
+      `${call?.name ?? 'A callback of withLock()'} has ended inside of an open transaction, so its lock ${quote(lock.key)} is released before the commit. ${harm} ` +
+        'Take all locks first, and then begin the transaction: move the lock to the code that begins the outermost transaction, with @WithLock above @Transactional(). ' +
+        'For an interceptor, or if the lock protects something else, see docs/with-lock.md#commit-under-the-lock.',
+    );
+  }
+}
+
+/**
+ * A claim makes the next holder wait for the commit, parallel holders don't exclude each other anyway, and `minHold`
+ * keeps the key. But nothing takes a completion marker back.
+ */
+function needsCommitUnderLock({ lock, claimedIn }: LockScope, settings: LockSettings): boolean {
+  return lock.hasOnce || !(claimedIn || parallelOption(settings) || settings.minHoldMs);
+}
+
+/** An inline callback is a new function in each call, but its source stays the same. A bound one has only its name. */
+function sourceOf(work: Work): string {
+  const source = Function.prototype.toString.call(work);
+  return source.includes('[native code]') ? work.name : source;
+}
