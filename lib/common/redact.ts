@@ -1,4 +1,3 @@
-import { isNativeError } from 'node:util/types';
 import { toPrintable } from './printable.js';
 
 const LONGEST_SHOWN = 80;
@@ -42,7 +41,12 @@ export function stackOf(error: unknown): string {
 /** Some clients reject with an object around their error, such as `{ err, url }` for RabbitMQ. */
 function findError(thrown: unknown): Error | undefined {
   const { err, error, cause } = Object(thrown) as Record<string, unknown>;
-  return [thrown, err, error, cause].find((value): value is Error => value instanceof Error || isNativeError(value));
+  return [thrown, err, error, cause].find(isError);
+}
+
+/** Also true of an error from another realm. The page of the dashboard bundles this file, so it can't use `node:util`. */
+function isError(value: unknown): value is Error {
+  return value instanceof Error || Object.prototype.toString.call(value) === '[object Error]';
 }
 
 /** Shows only the fields of a plain object that describe an error, because any other one can be a password. */
