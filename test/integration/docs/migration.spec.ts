@@ -3,7 +3,8 @@ import { Logger, type Type } from '@nestjs/common';
 import { ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import { DistributedLockModule, LockManager, MemoryStore } from 'nestjs-fenced-lock';
-import { LockingTestingModule, TestLocks } from 'nestjs-fenced-lock/testing';
+import { LockingTestingModule, ManualRuntime, TestLocks } from 'nestjs-fenced-lock/testing';
+import { pass, setUpApplications } from '../../support/locks/job-application.js';
 import { cleanup } from './cleanup.js';
 import { Snippets } from './snippets.js';
 
@@ -79,44 +80,83 @@ describe('The page on migrating from another package', () => {
     ]);
   });
 
-  it('replaces redlock in a transfer that locks two accounts', async () => {
-    const { transfer } = await snippets.claim('function transfer').load<{
-      transfer: (locks: LockManager, check: () => Promise<void>, move: () => Promise<void>) => Promise<void>;
-    }>();
-    const { locks, others } = await start();
-    const seen: boolean[] = [];
-    const note = async (): Promise<void> => {
-      for (const key of ['account:1', 'account:2']) seen.push(await locks.isLocked(key));
-    };
-    await transfer(locks, note, note);
-    expect(seen).toEqual([true, true, true, true]);
+  describe('refuses a duplicate call as the old lock did, although the module has a default for `wait`,', () => {
+    /** Makes the call while another instance holds the key `mail` for a second. */
+    async function callAsDuplicate(call: (locks: LockManager) => Promise<unknown>): Promise<unknown> {
+      const clock = new ManualRuntime();
+      const store = new MemoryStore(clock);
+      const first = await new LockManager(store, {}, clock).acquire('mail');
+      const locks = new LockManager(store, { defaults: { wait: '10s' } }, clock);
+      const outcome = call(locks).catch((error: unknown) => error);
+      await clock.advance(1000);
+      await first.release();
+      return outcome;
+    }
 
-    const lost = transfer(locks, () => others.loseLock('account:1'), note);
-    await expect(lost).rejects.toMatchObject({ code: 'LOCK_LOST' });
-    expect(seen).toHaveLength(4);
+    it('in the helper', async () => {
+      const { LockService } = await snippets.claim('class LockService').load<{ LockService: Type<LockService> }>();
+      expect(await callAsDuplicate((locks) => new LockService(locks).acquire('mail'))).toBe(false);
+    });
+
+    it('with both locks', async () => {
+      const { withBothLocks } = await snippets.claim('function withBothLocks').load<any>();
+      const old = (work: () => Promise<string>): Promise<string> => work();
+      const outcome = await callAsDuplicate((locks) => withBothLocks(old, locks, 'mail', async () => 'sent', 0));
+      expect(outcome).toMatchObject({ code: 'LOCK_BUSY' });
+    });
   });
 
-  it('replaces the mutex of redis-semaphore in a report that stops when its lock is lost', async () => {
-    const { writeReport } = await snippets
-      .claim('function writeReport')
-      .load<{ writeReport: (locks: LockManager, next: () => Promise<boolean>) => Promise<boolean> }>();
-    const { locks, others } = await start();
-    let left = 3;
-    expect(await writeReport(locks, async () => --left > 0)).toBe(true);
-    expect(left).toBe(0);
+  // libraries/rollout.spec.ts runs it beside old instances, with the real packages.
+  describe('has a job with both locks', () => {
+    const OLD_LOCK_MS = 30_000;
+    const world = setUpApplications();
 
-    left = 3;
-    const elsewhere = await others.holdElsewhere('report');
-    expect(await writeReport(locks, async () => --left > 0)).toBe(false);
-    expect(left).toBe(3);
-    await elsewhere.release();
+    function createOldLock(): () => boolean {
+      let expiresAt = 0;
+      return () => {
+        if (Date.now() < expiresAt) return false;
+        expiresAt = Date.now() + OLD_LOCK_MS;
+        return true;
+      };
+    }
 
-    expect(await writeReport(locks, () => others.loseLock('report').then(() => --left > 0))).toBe(false);
-    expect(left).toBe(2);
-  });
+    async function startJob(tryOldLock: () => boolean, report: () => unknown) {
+      const { ReportJob } = await snippets.claim('class ReportJob').load<{ ReportJob: Type }>();
+      const instance = await world.start(ReportJob);
+      Object.assign(instance.app.get(ReportJob), { tryOldLock, report });
+      return instance;
+    }
 
-  it('has a test for each example', () => {
-    // libraries/rollout.spec.ts runs these with the real packages.
-    for (const text of ['function withBothLocks', 'class ReportJob']) snippets.claim(text);
+    it('that neither repeats the run of an old instance after an outage, nor blocks the next run', async () => {
+      const tryOldLock = createOldLock();
+      const reports: string[] = [];
+      const { store } = await startJob(tryOldLock, () => reports.push(new Date().toISOString()));
+
+      store.fail('acquire', 'reject');
+      await pass(10_000);
+      expect(tryOldLock()).toBe(true); // An old instance takes the run of 03:00.
+      await pass(OLD_LOCK_MS + 5000);
+      store.heal();
+      await pass(40_000);
+      expect(reports).toEqual([expect.stringContaining('T03:01:00')]);
+    });
+
+    it.each([
+      { release: 'first', attempts: 1, result: 'counts as done without a report' },
+      { release: 'second', attempts: 2, result: 'writes the report' },
+    ])('whose retry in the $release release $result', async ({ release, attempts }) => {
+      const report = jest.fn(async () => undefined).mockRejectedValueOnce(new Error('The database restarts.'));
+      const first = await startJob(createOldLock(), report);
+      await pass(11_000);
+      if (release === 'second') {
+        await first.stop();
+        await startJob(() => true, report);
+      }
+
+      expect(await world.operator.retryJob('ReportJob.run')).toBe(true);
+      await pass(25_000);
+      expect(report).toHaveBeenCalledTimes(attempts);
+      expect((await world.operator.jobs()).map(({ incomplete }) => incomplete)).toEqual([undefined]);
+    });
   });
 });

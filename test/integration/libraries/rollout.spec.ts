@@ -83,7 +83,7 @@ describe.each([
         calls.push(
           {
             old: () => using(work),
-            both: () => withBothLocks(using, locks, 'account', work),
+            both: () => withBothLocks(using, locks, 'account', work, '30s'),
             new: () => locks.withLock('account', { wait: '30s' }, work),
           }[stage],
         );
