@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it, jest } from '@jest/globals';
-import type { INestApplication } from '@nestjs/common';
+import type { DynamicModule, INestApplicationContext, Provider } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { DistributedLockModule, fencingSchemaSql, LockManager } from 'nestjs-fenced-lock';
 import { postgres } from 'nestjs-fenced-lock/postgres';
@@ -16,7 +16,7 @@ const SHORT_TTL_SECONDS = 3;
 
 const { DataSource, MigrationExecutor } = (await installLibraries())('typeorm');
 const snippets = new Snippets('docs/startup-migrations.md');
-let migrate: (app: INestApplication) => Promise<void>;
+let recipe: Provider;
 let database: PostgresFixture;
 let redis: RedisServer;
 /** The balance that each instance has read in `onModuleInit`. */
@@ -25,7 +25,7 @@ let balancesAtStart: number[];
 beforeAll(async () => {
   [database, redis] = await Promise.all([PostgresFixture.start(), RedisServer.start(), snippets.write()]);
   jest.unstable_mockModule('typeorm', () => ({ DataSource, MigrationExecutor }), { virtual: true });
-  ({ migrate } = await snippets.claim('function migrate').load<{ migrate: typeof migrate }>());
+  recipe = (await snippets.claim('function migrate').load<{ migrations: Provider }>()).migrations;
 });
 afterAll(() => Promise.all([database.stop(), redis.stop(), snippets.remove()]));
 beforeEach(async () => {
@@ -52,26 +52,34 @@ class AccountsService {
   }
 }
 
-async function start(app: INestApplication): Promise<void> {
-  await migrate(app);
-  await app.init();
+async function start(
+  module: DynamicModule,
+  factory: 'create' | 'createApplicationContext' = 'create',
+): Promise<INestApplicationContext> {
+  const app = await NestFactory[factory](module, { logger: false, abortOnError: false });
+  onTestFinished(() => app.close());
+  return app.init();
 }
 
+/** A failed start returns no application that a test could close. */
+const closingOfLocks: Provider = {
+  provide: 'closing',
+  inject: [LockManager],
+  useFactory: (locks: LockManager) => onTestFinished(() => locks.shutdown()),
+};
+
 describe.each(['Redis', 'PostgreSQL'])('The recipe for migrations at startup, with locks in %s,', (storeName) => {
-  async function createInstance(migrations: Migration[], ttl = 30): Promise<INestApplication> {
+  async function createInstance(migrations: Migration[], ttl = 30): Promise<DynamicModule> {
     const { url } = database.server;
     const dataSource = new DataSource({ type: 'postgres', url, migrations: migrations.map(toClass) });
     await dataSource.initialize();
     onTestFinished(() => dataSource.destroy());
     const store = storeName === 'Redis' ? { nodes: [redis.url] } : { store: postgres(url) };
-    const application = {
+    return {
       module: class Application {},
       imports: [DistributedLockModule.forRoot({ ...store, defaults: { ttl } })],
-      providers: [AccountsService, { provide: DataSource, useValue: dataSource }],
+      providers: [AccountsService, recipe, closingOfLocks, { provide: DataSource, useValue: dataSource }],
     };
-    const app = await NestFactory.create(application, { logger: false, abortOnError: false });
-    onTestFinished(() => app.close());
-    return app;
   }
 
   async function startThree(migrations: Migration[], ttl?: number): Promise<string[]> {
@@ -83,6 +91,11 @@ describe.each(['Redis', 'PostgreSQL'])('The recipe for migrations at startup, wi
     expect(await startThree([createTables])).toEqual(Array(3).fill('started'));
     expect(await startThree([createTables, convertToCents])).toEqual(Array(3).fill('started'));
     expect(balancesAtStart).toEqual([1, 1, 1, 100, 100, 100]);
+  });
+
+  it('migrates before the hooks of a worker without a server', async () => {
+    await start(await createInstance([createTables]), 'createApplicationContext');
+    expect(balancesAtStart).toEqual([1]);
   });
 
   it('saves nothing and starts no instance if a migration fails', async () => {
@@ -107,13 +120,13 @@ describe.each(['Redis', 'PostgreSQL'])('The recipe for migrations at startup, wi
   });
 
   it('runs a migration once even if its lock is lost', async () => {
-    await start(await createInstance([createTables]));
+    const running = await start(await createInstance([createTables]));
     const second = await createInstance([createTables, convertToCents]);
     const outsideOfLock = AsyncLocalStorage.snapshot();
-    let secondStart: Promise<void> | undefined;
+    let secondStart: Promise<unknown> | undefined;
     const convertAndLoseLock: Migration = async (runner) => {
       await convertToCents(runner);
-      expect(await second.get(LockManager).forceRelease('migrations')).toBe(true);
+      expect(await running.get(LockManager).forceRelease('migrations')).toBe(true);
       secondStart = outsideOfLock(() => start(second));
       await database.waiting();
     };
