@@ -25,6 +25,16 @@ describe('The example of error handling', () => {
     await using _ = await new api.LockManager(store).acquire('report');
     expect(await reports.create(async () => 'report')).toBe(`already in progress on ${hostname()}`);
   });
+
+  it('passes the error on if the report itself needs a busy key', async () => {
+    const { ReportsService } = await snippets.claim('class ReportsService').load<{ ReportsService: Type }>();
+    const store = new api.MemoryStore();
+    const locks = new api.LockManager(store);
+    await using _ = await new api.LockManager(store).acquire('customer:7');
+
+    const report = new ReportsService(locks).create(() => locks.withLock('customer:7', () => 'report'));
+    await expect(report).rejects.toMatchObject({ code: 'LOCK_BUSY', key: 'customer:7' });
+  });
 });
 
 describe('The table of errors', () => {

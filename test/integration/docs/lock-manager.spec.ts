@@ -1,8 +1,12 @@
-import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import type { Type } from '@nestjs/common';
-import { LockBusyError, LockManager, MemoryStore } from 'nestjs-fenced-lock';
+import { Test } from '@nestjs/testing';
+import { Redis } from 'ioredis';
+import { DistributedLockModule, LockBusyError, LockManager, MemoryStore } from 'nestjs-fenced-lock';
 import { ManualRuntime } from 'nestjs-fenced-lock/testing';
-import { hostname } from 'node:os';
+import { onTestFinished } from '../../support/on-test-finished.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
+import { eventually } from '../../support/eventually.js';
 import { Snippets } from './snippets.js';
 
 const snippets = new Snippets('docs/lock-manager.md');
@@ -52,30 +56,44 @@ describe('The page on the LockManager', () => {
     expect(await audit(locks)).toBe('another instance runs the audit');
   });
 
-  it('finds the current lock', async () => {
-    const describeCurrentLock = await example('describeCurrentLock');
-    expect(await start().locks.withLock('a', () => describeCurrentLock())).toBe('holding a');
-    expect(await describeCurrentLock()).toBe('holding no lock');
+  it('does not run the audit after another instance, although the module has a default for `wait`', async () => {
+    const { elsewhere, runtime, store } = start();
+    const audit = await example('audit');
+    const running = await elsewhere.acquire('job:audit');
+    const result = audit(new LockManager(store, { defaults: { wait: '5s' } }, runtime));
+    await runtime.advance(1000);
+    await running.release();
+    expect(await result).toBe('another instance runs the audit');
   });
 
-  it('names the holder of a key, and releases its lock by force', async () => {
+  it('releases a hanging holder by force, but not the next one after a second click', async () => {
     const { locks, elsewhere } = start();
-    const isAuditRunning = await example('isAuditRunning');
-    const describeAudit = await example('describeAudit');
     const unblockAudit = await example('unblockAudit');
-    await using _ = await elsewhere.acquire('job:audit');
+    await using _hanging = await elsewhere.acquire('job:audit');
+    const { owner } = await locks.inspect('job:audit');
 
-    expect([await isAuditRunning(locks), await describeAudit(locks)]).toEqual([true, `running on ${hostname()}`]);
-    expect([await unblockAudit(locks), await unblockAudit(locks)]).toEqual([true, false]);
-    expect([await isAuditRunning(locks), await describeAudit(locks)]).toEqual([false, 'not running']);
+    expect(await unblockAudit(locks, owner)).toBe(true);
+    await using _next = await locks.acquire('job:audit');
+    expect(await unblockAudit(locks, owner)).toBe(false);
+    expect(await locks.isLocked('job:audit')).toBe(true);
   });
 
-  it('lists more locks than one page has', async () => {
-    const { locks, elsewhere } = start();
-    const lockedAccounts = await example('lockedAccounts');
-    const keys = Array.from({ length: 150 }, (_, id) => `account:${id}`);
-    for (const key of [...keys, 'other']) await elsewhere.acquire(key);
+  it('shares a key between a script and a module, and closes the connections of a script that fails', async () => {
+    const repairStock = await example('repairStock');
+    using _warnings = jest.spyOn(console, 'warn').mockReturnValue();
+    const server = await RedisServer.start();
+    onTestFinished(() => server.stop());
+    const imports = [DistributedLockModule.forRoot({ nodes: [server.url] })];
+    const app = await Test.createTestingModule({ imports }).compile();
 
-    expect(new Set((await lockedAccounts(locks)) as string[])).toEqual(new Set(keys));
+    const repair = async (): Promise<void> => {
+      expect(await app.get(LockManager).isLocked('stock:pen')).toBe(true);
+      throw new Error('No such article');
+    };
+    await expect(repairStock(server.url, repair).finally(() => app.close())).rejects.toThrow('No such article');
+
+    const client = new Redis(server.url);
+    onTestFinished(() => client.disconnect());
+    await eventually(async () => expect(await client.info('clients')).toMatch(/connected_clients:1\b/));
   });
 });

@@ -1,18 +1,26 @@
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import type { Type } from '@nestjs/common';
-import { LockBusyError, LockManager, LockShutdownError, LockUnavailableError, MemoryStore } from 'nestjs-fenced-lock';
-import { FaultyStore } from 'nestjs-fenced-lock/testing';
+import {
+  LockBusyError,
+  LockManager,
+  LockShutdownError,
+  LockUnavailableError,
+  MemoryStore,
+  type LockDefaults,
+} from 'nestjs-fenced-lock';
+import { FaultyStore, ManualRuntime } from 'nestjs-fenced-lock/testing';
 import { Snippets } from './snippets.js';
 
 const snippets = new Snippets('docs/outages.md');
 
-async function createCache() {
+async function createCache(defaults: LockDefaults = {}) {
   const { CacheService } = await snippets.claim('class CacheService').load<{
     CacheService: Type<{ refresh(name: string, load: () => Promise<string>): Promise<string> }>;
   }>();
-  const store = new FaultyStore(new MemoryStore());
-  const locks = new LockManager(store);
-  return { store, locks, cache: new CacheService(locks), load: jest.fn(async () => 'prices') };
+  const clock = new ManualRuntime();
+  const store = new FaultyStore(new MemoryStore(clock));
+  const locks = new LockManager(store, { defaults }, clock);
+  return { clock, store, locks, cache: new CacheService(locks), load: jest.fn(async () => 'prices') };
 }
 
 describe('The example that runs without the lock', () => {
@@ -25,6 +33,27 @@ describe('The example that runs without the lock', () => {
     store.fail('acquire', 'reject');
     expect(await cache.refresh('a', load)).toBe('prices');
     expect(load).toHaveBeenCalledTimes(2);
+  });
+
+  it('returns the value if an outage ends the lock during the work', async () => {
+    const { clock, store, cache, load } = await createCache();
+    load.mockImplementation(async () => {
+      store.fail('renew', 'reject');
+      await clock.advance(60_000);
+      expect(LockManager.current()?.held).toBe(false);
+      return 'prices';
+    });
+    expect(await cache.refresh('a', load)).toBe('prices');
+    expect(load).toHaveBeenCalledTimes(1);
+  });
+
+  it('does not wait for the store, although the module has a default for `wait`', async () => {
+    const { clock, store, cache, load } = await createCache({ wait: '10s' });
+    store.fail('acquire', 'reject');
+    const value = cache.refresh('a', load);
+    await clock.advance(1000);
+    expect(load).toHaveBeenCalledTimes(1);
+    expect(await value).toBe('prices');
   });
 
   it('does not repeat work that has started', async () => {
