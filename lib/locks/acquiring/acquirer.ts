@@ -32,14 +32,16 @@ export interface FailedAttempt {
    * - `permanent`: the store can't decide until someone changes its configuration.
    */
   readonly kind: 'busy' | 'splitVote' | 'unavailable' | 'permanent';
+  /** The owner of the busy key, if the store has named it. */
+  readonly owner?: string | undefined;
   /** Whether the attempt is in the queue of the store. Undefined if that is unknown. */
   readonly queued?: boolean | undefined;
   /** Whether readers have the key. They let a waiting exclusive call in only while it keeps asking. */
   readonly shared?: true | undefined;
   /** Set if the connection is overloaded: how long the requests before the attempt need. */
   readonly backlogMs?: number | undefined;
-  /** The keys that the caller keeps while it waits for the others. */
-  readonly reserved?: readonly KeyGrant[];
+  /** The keys that a call has after this attempt, if it collects several. It must reserve or release each one. */
+  readonly grants?: readonly KeyGrant[];
   /** Creates the error for a caller that waits no longer. */
   error(waitedMs: number): LockError;
 }
@@ -150,7 +152,7 @@ export class Acquirer {
         // After the timeout, nobody waits for the answer, so everything that it brings is released.
         if (isPending) resolve(isFailedAttempt(answer) ? answer : this.#toLock(keys, owner, settings, sentAt, answer));
         else if (!isFailedAttempt(answer)) this.#undo(keys, answer.owners ?? owner, settings);
-        else if (answer.reserved) void this.release(answer.reserved);
+        else if (answer.grants) void this.release(answer.grants);
         timeout.cancel();
       };
       const onError = (error: unknown): void => {
@@ -225,8 +227,8 @@ export class Acquirer {
     collected?: CollectedKeys,
   ): Promise<StoreGrant | FailedAttempt> {
     const reserved = collected?.reserved ?? [];
-    // All callers request the keys in the same order, so that two of them rarely get a part each. Only the key that the
-    // call waits for comes first.
+    // The key that the call waits for comes first. The others stay sorted, so a failure names the lowest busy one, and
+    // the call then has all keys before it.
     const first = waitingCall?.key ?? keys[0];
     const missing = [first, ...keys.filter((key) => key !== first && !reserved.some((grant) => grant.key === key))];
     const request = async (key: string): Promise<StoreGrant | FailedAttempt> => {
@@ -246,17 +248,14 @@ export class Acquirer {
         if (!isFailedAttempt(answer))
           granted.push({ key: requested[index]!, owner, fencingToken: answer.fencingToken });
       });
-      const refusedAt = answers.findIndex(isFailedAttempt);
-      if (refusedAt >= 0) {
-        const failure = answers[refusedAt] as FailedAttempt;
-        const busyAt = missing.indexOf(requested[refusedAt]!);
-        // If calls keep only the keys before the busy one, they never wait for each other in a circle.
-        const kept = collected ? granted.slice(0, busyAt) : [];
-        if (failure.kind === 'unavailable' && kept.length === 0) this.owners.recordUnanswered(owner);
-        void this.release(granted.slice(kept.length));
-        return collected
-          ? { ...failure, queued: busyAt === 0 && failure.queued, reserved: [...reserved, ...kept] }
-          : failure;
+      const failure = answers.find(isFailedAttempt);
+      if (failure) {
+        const lacksFirst = failure.busyKey === first;
+        const mayKeepKeys = collected !== undefined && !lacksFirst;
+        if (failure.kind === 'unavailable' && !mayKeepKeys) this.owners.recordUnanswered(owner);
+        if (collected) return { ...failure, queued: lacksFirst && failure.queued, grants: [...reserved, ...granted] };
+        void this.release(granted);
+        return failure;
       }
       next = missing.slice(granted.length);
     }
@@ -312,19 +311,19 @@ export class Acquirer {
 type RefusedResult = Omit<Extract<AcquireResult, { acquired: false }>, 'acquired'>;
 
 function busy(key: string, refused: RefusedResult = {}, owners?: Owners, mode?: LockSettings['mode']): FailedAttempt {
-  const { retryAfterMs, splitVote = refused.undecided, queued = false, shared } = refused;
+  const { retryAfterMs, splitVote = refused.undecided, queued = false, shared, owner } = refused;
   // Nobody works under this lock. A job that took it for busy would skip its run.
-  if (refused.owner !== undefined && owners?.unanswered.has(refused.owner)) {
+  if (owner !== undefined && owners?.unanswered.has(owner)) {
     return { ...unavailable(key, 'it answered an earlier attempt too late, which is still being undone'), queued };
   }
   // Most refusals are followed by another attempt, so the details are read only for an error.
   const error = (waitedMs: number): LockBusyError => {
-    const { owner, released } = refused;
+    const { released } = refused;
     const known = owner === undefined ? {} : { holder: readOwner(owner), heldByThisProcess: owners?.includes(owner) };
     const details = { ...known, released, splitVote, refusedMode: shared && mode };
     return new LockBusyError(key, retryAfterMs, waitedMs, details);
   };
-  return { busyKey: key, retryAfterMs, kind: splitVote ? 'splitVote' : 'busy', queued, shared, error };
+  return { busyKey: key, retryAfterMs, kind: splitVote ? 'splitVote' : 'busy', owner, queued, shared, error };
 }
 
 function unavailable(key: string, cause: unknown): FailedAttempt {

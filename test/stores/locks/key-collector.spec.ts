@@ -18,7 +18,7 @@ const HOUR_MS = 3_600_000;
 const LONGEST_RESERVATION_MS = 2000;
 
 describe('A call that waits for several keys', () => {
-  /** Someone else has the key a. The call has waited for the key b, and reserved it. */
+  /** Someone else has the key b. The call has waited for each key, and reserved a. */
   async function reserving(options = {}) {
     const lab = manualLocks();
     const { runtime, memory, locks } = lab;
@@ -28,8 +28,11 @@ describe('A call that waits for several keys', () => {
     await memory.acquire('a', 'someone else', HOUR_MS);
     await memory.release('b', 'someone else');
     await runtime.advance(0);
+    await memory.acquire('b', 'someone else', HOUR_MS);
+    await memory.release('a', 'someone else');
+    await runtime.advance(0);
     const isLocked = async (key: string): Promise<boolean> => (await memory.inspect(key)).locked;
-    expect(await isLocked('b')).toBe(true);
+    expect(await isLocked('a')).toBe(true);
     return { ...lab, waiting, isLocked };
   }
 
@@ -52,15 +55,15 @@ describe('A call that waits for several keys', () => {
 
   it('keeps a free key from others for less than 2 s, and then waits without it', async () => {
     const { runtime, memory, waiting, isLocked } = await reserving();
-    const other = watch(new LockManager(memory, {}, runtime).acquire('b', { wait: '1h' }));
+    const other = watch(new LockManager(memory, {}, runtime).acquire('a', { wait: '1h' }));
     await runtime.advance(LONGEST_RESERVATION_MS);
     const { value: lock } = other.outcome as { value: Lock };
     await lock.release();
     for (let second = 0; second < 60; second++) {
       await runtime.advance(1000);
-      expect(await isLocked('b')).toBe(false);
+      expect(await isLocked('a')).toBe(false);
     }
-    await memory.release('a', 'someone else');
+    await memory.release('b', 'someone else');
     await runtime.advance(0);
     expect(waiting.outcome).toMatchObject({ value: { keys: ['a', 'b'], held: true } });
   });
@@ -68,7 +71,7 @@ describe('A call that waits for several keys', () => {
   it('gets a lock with a new lease and token for every key, also for keys that it had reserved', async () => {
     const { runtime, memory, waiting } = await reserving({ autoRenew: false });
     await runtime.advance(800);
-    await memory.release('a', 'someone else');
+    await memory.release('b', 'someone else');
     await runtime.advance(0);
     const { value: lock } = waiting.outcome as { value: Lock };
     expect(lock.remaining).toBe(29_698);
@@ -81,20 +84,20 @@ describe('A call that waits for several keys', () => {
 
   it('renews every key of its lock, and loses the lock when it loses any of them', async () => {
     const { runtime, memory, waiting } = await reserving();
-    await memory.release('a', 'someone else');
+    await memory.release('b', 'someone else');
     await runtime.advance(60_000);
     const { value: lock } = waiting.outcome as { value: Lock };
     expect(lock.held).toBe(true);
-    await steal(memory, 'b');
+    await steal(memory, 'a');
     await runtime.advance(10_000);
     expect(lock.loss).toMatchObject({ reason: 'taken' });
   });
 
   it('does not get its lock while someone else holds a key that it had reserved', async () => {
     const { runtime, memory, waiting } = await reserving();
-    await steal(memory, 'b');
-    await memory.acquire('b', 'a thief', 5000);
-    await memory.release('a', 'someone else');
+    await steal(memory, 'a');
+    await memory.acquire('a', 'a thief', 5000);
+    await memory.release('b', 'someone else');
     await runtime.advance(4999);
     expect(waiting.outcome).toBe('pending');
     await runtime.advance(1000);
@@ -103,9 +106,10 @@ describe('A call that waits for several keys', () => {
 
   it('releases a reserved key before its ttl is over, if the ttl is short', async () => {
     const { runtime, store, waiting, isLocked } = await reserving({ ttl: '500ms' });
+    const releases = store.calls.release;
     await runtime.advance(250);
-    expect(await isLocked('b')).toBe(false);
-    expect(store.calls.release).toBe(2);
+    expect(await isLocked('a')).toBe(false);
+    expect(store.calls.release).toBe(releases + 1);
     expect(waiting.outcome).toBe('pending');
   });
 
@@ -118,8 +122,8 @@ describe('A call that waits for several keys', () => {
     await runtime.advance(0);
     expect(waiting.outcome).toHaveProperty('error');
     if (end === 'the end of the wait')
-      expect(waiting.outcome).toMatchObject({ error: { code: 'LOCK_BUSY', key: 'a' } });
-    expect(await isLocked('b')).toBe(false);
+      expect(waiting.outcome).toMatchObject({ error: { code: 'LOCK_BUSY', key: 'b' } });
+    expect(await isLocked('a')).toBe(false);
     expect(runtime.pendingTimers).toBe(0);
   });
 
@@ -127,22 +131,22 @@ describe('A call that waits for several keys', () => {
     const controller = new AbortController();
     const { runtime, memory, store, waiting, isLocked } = await reserving({ signal: controller.signal });
     store.fail('acquire', 'late');
-    await memory.release('a', 'someone else');
+    await memory.release('b', 'someone else');
     await runtime.advance(0);
-    expect(await isLocked('a')).toBe(true);
+    expect(await isLocked('b')).toBe(true);
     controller.abort(new Error('enough'));
     await runtime.advance(0);
     expect(waiting.outcome).toMatchObject({ error: { message: 'enough' } });
     store.heal();
     await runtime.advance(0);
-    expect([await isLocked('b'), await isLocked('a')]).toEqual([false, false]);
+    expect([await isLocked('a'), await isLocked('b')]).toEqual([false, false]);
     expect(runtime.pendingTimers).toBe(0);
   });
 
   it.each(['renew', 'raiseFence'] as const)('continues to wait if the store fails to %s', async (verb) => {
     const { runtime, memory, store, waiting } = await reserving();
     store.fail(verb, 'reject', 1);
-    await memory.release('a', 'someone else');
+    await memory.release('b', 'someone else');
     await runtime.advance(1000);
     expect(waiting.outcome).toMatchObject({ value: { held: true } });
     expect(store.calls[verb]).toBeGreaterThan(0);
@@ -282,11 +286,14 @@ describe.each(PLACES)('A call that waits for several keys on %s', (place) => {
     const busy = await locks.acquire(both[1]);
     const { pod } = await busyPod({ loops: [both], holdMs: 0, ttlMs: 1500 });
     await pod.next(({ isWaiting }) => isWaiting);
-    await using _ = await locks.acquire(both[0], { wait: WAIT });
+    const first = await locks.acquire(both[0], { wait: WAIT });
     await busy.release();
-    await eventually(async () => expect(await locks.isLocked(both[1])).toBe(true));
+    await eventually(async () => expect((await locks.inspect(both[0])).waiters).toBe(1));
+    await using _ = await locks.acquire(both[1], { wait: WAIT });
+    await first.release();
+    await eventually(async () => expect(await locks.isLocked(both[0])).toBe(true));
     await pod.kill();
-    expect(await (await locks.acquire(both[1], { wait: WAIT })).release()).toBe(true);
+    expect(await (await locks.acquire(both[0], { wait: WAIT })).release()).toBe(true);
   });
 
   it('gets a lock that holds every key, though others take each again and again and the ttl is short', async () => {

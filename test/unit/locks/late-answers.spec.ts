@@ -79,12 +79,15 @@ describe('An answer that comes too late', () => {
     await memory.acquire('b', 'other', 600_000);
     const call = watch(locks.acquire(['a', 'b'], { ttl: '100s', wait: '10s' }));
     await runtime.advance(0);
-    // The call gets `b`, and keeps it while it waits for `a`.
     await memory.acquire('a', 'other', 600_000);
     await memory.release('b', 'other');
     await runtime.advance(0);
-    store.fail('renew', 'late');
+    // The call gets `a`, and keeps it while it waits for `b`.
+    await memory.acquire('b', 'other', 600_000);
     await memory.release('a', 'other');
+    await runtime.advance(0);
+    store.fail('renew', 'late');
+    await memory.release('b', 'other');
     await runtime.advance(99_500);
     expect(call.outcome).toMatchObject({ error: { name: 'LockUnavailableError' } });
     const [first, second] = await states();

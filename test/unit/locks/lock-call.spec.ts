@@ -211,7 +211,7 @@ describe('A call', () => {
 });
 
 describe('A call that waits for several keys', () => {
-  /** The call has got `b` after a wait, and reserves it while it waits for `a` again. */
+  /** The call has got `a` after a wait, and reserves it while it waits for `b` again. */
   async function reserving() {
     const manual = manualLocks();
     const { locks, memory, runtime } = manual;
@@ -222,7 +222,10 @@ describe('A call that waits for several keys', () => {
     await memory.acquire('a', 'other', 600_000);
     await memory.release('b', 'other');
     await runtime.advance(0);
-    const isReserved = async (): Promise<boolean> => (await memory.inspect('b')).locked;
+    await memory.acquire('b', 'other', 600_000);
+    await memory.release('a', 'other');
+    await runtime.advance(0);
+    const isReserved = async (): Promise<boolean> => (await memory.inspect('a')).locked;
     expect(await isReserved()).toBe(true);
     return { ...manual, controller, call, isReserved };
   }
@@ -239,7 +242,7 @@ describe('A call that waits for several keys', () => {
     const { runtime, memory, call, isReserved } = await reserving();
     await runtime.advance(2000);
     expect(await isReserved()).toBe(false);
-    await memory.release('a', 'other');
+    await memory.release('b', 'other');
     await runtime.advance(0);
     expect([call.outcome, await isReserved()]).toMatchObject([{ value: { held: true } }, true]);
   });

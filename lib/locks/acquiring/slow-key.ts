@@ -1,0 +1,34 @@
+import type { FailedAttempt } from './acquirer.js';
+
+/**
+ * Finds the key of a list that others hold for longer than a reservation lasts. The call must keep that key while it
+ * waits for the others, whatever their order, or it would never have them all.
+ *
+ * One timeout of a reservation is no proof, because a crowd of short calls causes it too. If these kept keys out of
+ * order, they would wait in a circle, and cause further timeouts.
+ */
+export class SlowKey {
+  #slowKey: string | undefined;
+  /** The key that the call was waiting for when its last reservation timed out. */
+  #suspect: string | undefined;
+  #holder: { readonly key: string; readonly owner: string | undefined; readonly since: number } | undefined;
+
+  constructor(private readonly longestReservationMs: number) {}
+
+  is(key: string): boolean {
+    return key === this.#slowKey;
+  }
+
+  /** A second timeout in a row at one key confirms that it is slow. */
+  timedOut(busyKey: string): void {
+    this.#slowKey = busyKey === this.#suspect ? busyKey : undefined;
+    this.#suspect = busyKey;
+  }
+
+  /** So does a holder that outlasts each possible reservation, which saves the call a turn. */
+  refused({ busyKey: key, owner }: FailedAttempt, now: number): void {
+    const holder = this.#holder;
+    if (owner === undefined || holder?.owner !== owner || holder.key !== key) this.#holder = { key, owner, since: now };
+    else if (key === this.#suspect && now - holder.since > this.longestReservationMs) this.#slowKey = key;
+  }
+}
