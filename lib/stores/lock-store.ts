@@ -151,7 +151,7 @@ export interface LockStore {
    * manager subscribes after a refusal that is not `queued`, and passes `owner` only to a store with `leaveQueue`.
    * Without this method, such callers notice a release in another process only when they retry. Notifications may be
    * lost or sent too often, but a caller that subscribes and is then refused with a `QueueEntry` should be notified of
-   * the next release.
+   * the next release. That includes one with `keepForMs`, whose end the caller then learns from `retryAfterMs`.
    * @returns the unsubscribe function, which can be called more than once
    */
   onRelease?(key: string, wake: () => void, owner?: string): () => void;

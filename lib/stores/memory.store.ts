@@ -111,7 +111,8 @@ export class MemoryStore implements LockStore {
     if (!entry) return false;
     entry.released = true;
     if (keepForMs > 0) entry.lease = this.#lease(keepForMs);
-    else this.#free(key);
+    else this.#entries.delete(key);
+    this.#listeners.notify(key);
     return true;
   }
 

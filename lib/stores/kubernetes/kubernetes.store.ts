@@ -363,7 +363,9 @@ export class KubernetesStore implements LockStore {
     const lease = this.#leases.apply(object, isDeleted);
     if (!lease) return;
     if (held && (isDeleted || !isHeldBy(lease, held.owner))) this.#lose(held);
-    this.#wakeIfFree(lease.name);
+    // The end of a `minHold` causes no event. A waiting call learns it from its next refusal, which needs no request.
+    if (lease.isReleased && this.#leases.remainingMs(lease.name) > 0) this.#wakeCallbacks.notify(lease.name);
+    else this.#wakeIfFree(lease.name);
   }
 
   #findHeld(key: string, owner: string): HeldKey | undefined {

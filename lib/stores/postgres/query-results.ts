@@ -15,8 +15,9 @@ export function toResult(outcome: { readonly heldHere: HeldKey } | { readonly ro
 export function toAcquireResult({ token, kept_ms: keptMs, shared }: Row): AcquireResult {
   if (token) return { acquired: true, fencingToken: Number(token) };
   if (shared === 't') return { acquired: false, shared: true };
-  const retryAfterMs = Number(keptMs ?? 0);
-  return retryAfterMs > 0 ? { acquired: false, retryAfterMs, released: true } : { acquired: false };
+  // 0 is left of a `minHold` that has ended during the attempt.
+  const leftMs = Number(keptMs ?? -1);
+  return leftMs >= 0 ? { acquired: false, retryAfterMs: Math.max(1, leftMs), released: true } : { acquired: false };
 }
 
 /** The refusal for a key that this process holds itself. */

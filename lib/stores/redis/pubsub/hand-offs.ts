@@ -1,4 +1,5 @@
 import { hash, randomUUID } from 'node:crypto';
+import { queueMicrotask } from '../../../common/runtime.js';
 import type { QueueEntry } from '../../lock-store.js';
 import { handOffChannel } from '../node/key-names.js';
 import type { HandOffListener } from '../node/lock-node.js';
@@ -54,6 +55,9 @@ export class HandOffs implements HandOffListener {
     // This subscription is never ended, so the next caller can join the queue at once.
     if (!this.subscriptions.hasSubscription(channel)) {
       this.subscriptions.subscribe(channel, (message) => this.#onMessage(message));
+    } else if (this.subscriptions.isConfirmed(channel)) {
+      // The confirmation has arrived during the attempt.
+      queueMicrotask(() => this.#waitingToQueue.has(wake) && wake());
     }
     return () => void this.#waitingToQueue.delete(wake);
   }

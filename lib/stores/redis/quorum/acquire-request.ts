@@ -128,8 +128,9 @@ export class AcquireRequest extends QuorumRequest<AcquireResult> {
   #retryAfterMs(): number {
     const { group, no } = this;
     const others = Array<number>(group.nodes.length - no.length).fill(0);
+    // A key in its last millisecond has 0 left, and one without an expiry has -1.
     const waits = no.map(({ reply: { holder } }) =>
-      holder && holder.remainingMs > 0 ? holder.remainingMs : Number.POSITIVE_INFINITY,
+      holder && holder.remainingMs >= 0 ? Math.max(1, holder.remainingMs) : Number.POSITIVE_INFINITY,
     );
     const retryAfterMs = [...others, ...waits].sort((a, b) => a - b)[group.quorum - 1]!;
     return Number.isFinite(retryAfterMs) ? retryAfterMs : 0;

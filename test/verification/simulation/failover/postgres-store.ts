@@ -134,7 +134,7 @@ export class SimulatedPostgresStore implements FallbackStore {
     this.#removeLock(lock);
     const answer = this.#query((session) => ({
       isReleased: this.server.release(session, key, owner, keepForMs),
-      waiting: turn.acquireNext || keepForMs > 0 ? 0 : this.server.notifyWaiters(session, key),
+      waiting: turn.acquireNext ? 0 : this.server.notifyWaiters(session, key),
     }));
     // The real store needs one statement for both. Here, anything can happen between them.
     turn.acquireNext?.();

@@ -208,6 +208,8 @@ export class ModelNode {
   protected release({ key, owner, ttlMs, alwaysPublishes }: NodeRequest): NodeReply {
     if (ttlMs === 0) return { status: 'yes', token: this.#handOff(key, owner, alwaysPublishes) };
     this.write(this.locks, key, `released/${owner}`, ttlMs);
+    if (this.queue(key) === '') this.#publish(releaseChannel(key), owner);
+    else this.#wakeFirst(key);
     return DONE;
   }
 
@@ -319,6 +321,10 @@ export class ModelNode {
     return { status: 'yes', token: minToken };
   }
 
+  #wakeFirst(key: string): void {
+    for (const entry of this.#readQueue(key)) if (this.#wake(entry) > 0) return;
+  }
+
   #wakeReaders(key: string): void {
     for (const entry of this.#readQueue(key)) {
       if (entry.secret.startsWith(READER_SECRET)) this.#wake(entry);
@@ -399,7 +405,9 @@ export class ModelNode {
     const entries = this.#readQueue(key);
     const index = indexOf(entries, owner);
     if (index >= 0) this.#writeQueue(key, entries.toSpliced(index, 1));
-    if (this.holder(key) === owner) this.#handOff(key, owner);
+    const holder = this.holder(key);
+    if (holder === owner) this.#handOff(key, owner);
+    else if (index === 0 && (holder === undefined || holder.startsWith('released/'))) this.#wakeFirst(key);
     return DONE;
   }
 
