@@ -1,12 +1,14 @@
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
-import { LockManager, MemoryStore } from 'nestjs-fenced-lock';
+import { Processor, WorkerHost } from '@nestjs/bullmq';
+import { Test } from '@nestjs/testing';
+import { DistributedLockModule, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
 import type { QueueJob } from '../../../lib/nest/calls/postponed-job.js';
 import { PostponedJobs } from '../../../lib/nest/calls/postponed-jobs.js';
 
 beforeEach(() => void jest.useFakeTimers());
 afterEach(() => void jest.useRealTimers());
 
-async function postpone(delays: Record<string, number>, hasSlots = false) {
+async function postpone(delays: Record<string, number>, slots?: number) {
   const locks = new LockManager(new MemoryStore());
   const lock = await locks.acquire('key');
   const jobs = new PostponedJobs(locks);
@@ -16,7 +18,7 @@ async function postpone(delays: Record<string, number>, hasSlots = false) {
       if (name === 'removed') throw new Error('The job is not delayed.');
       promoted.push(name);
     };
-    jobs.add('key', { promote } as QueueJob, delayMs, hasSlots);
+    jobs.add('key', { promote } as QueueJob, delayMs, slots);
   }
   return { locks, lock, jobs, promoted };
 }
@@ -41,11 +43,45 @@ describe('Postponed jobs', () => {
     expect(promoted).toEqual(['first']);
   });
 
-  it('cause no requests to the store after their delay, or for a key with slots', async () => {
-    for (const { locks, promoted } of [await postpone({ job: 10 }), await postpone({ job: 9000 }, true)]) {
-      const isLocked = jest.spyOn(locks, 'isLocked');
-      await jest.advanceTimersByTimeAsync(10_000);
-      expect([isLocked.mock.calls, promoted]).toEqual([[], []]);
+  it('cause no requests to the store after their delay', async () => {
+    const { locks, promoted } = await postpone({ job: 10 });
+    const isLocked = jest.spyOn(locks, 'isLocked');
+    await jest.advanceTimersByTimeAsync(10_000);
+    expect([isLocked.mock.calls, promoted]).toEqual([[], []]);
+  });
+
+  it('find a free slot while a slow holder has the first one', async () => {
+    const { promoted } = await postpone({ job: 9000 }, 2);
+    await jest.advanceTimersByTimeAsync(50);
+    expect(promoted).toEqual(['job']);
+  });
+
+  it.each([1, 50])('look 23 times in ten seconds at %i busy slots', async (slots) => {
+    const { locks } = await postpone({ job: 30_000 }, slots);
+    const isLocked = jest.spyOn(locks, 'isLocked').mockResolvedValue(true);
+    await jest.advanceTimersByTimeAsync(10_000);
+    expect(isLocked).toHaveBeenCalledTimes(23);
+  });
+
+  it('are promoted when the minHold of a job of this process ends, without a look at the store', async () => {
+    @Processor('mails')
+    class Mails extends WorkerHost {
+      @WithLock('key', { onBusy: 'postpone', slots: 2, minHold: '200ms' })
+      async process(_job: unknown): Promise<void> {
+        await new Promise((resolve) => setTimeout(resolve, 10));
+      }
     }
+    const imports = [DistributedLockModule.forRoot({ store: new MemoryStore() })];
+    const app = await Test.createTestingModule({ imports, providers: [Mails] }).compile();
+    await app.init();
+    jest.spyOn(app.get(LockManager), 'isLocked').mockResolvedValue(true);
+    const promote = jest.fn(async () => undefined);
+    const job = { token: 't', attemptsStarted: 5, attemptsMade: 0, moveToDelayed: async () => undefined, promote };
+    void Promise.allSettled(Array.from({ length: 5 }, () => app.get(Mails).process(job)));
+    await jest.advanceTimersByTimeAsync(199);
+    expect(promote).not.toHaveBeenCalled();
+    await jest.advanceTimersByTimeAsync(1);
+    expect(promote).toHaveBeenCalledTimes(2);
+    await app.close();
   });
 });
