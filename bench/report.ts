@@ -51,14 +51,23 @@ export function writePage(): void {
   const results = readResults();
   const shown = inOrder(results);
   const runs = shown.map(({ run }) => run);
-  writeSection('benchmarks', 'figures', shown.map(sectionOf).join('\n'), runs);
+  const version = mostCommonVersion(runs);
+  const opening = `The tables are of version ${version}, unless they name another one.\n`;
+  const sections = shown.map((result) => sectionOf(result, version));
+  writeSection('benchmarks', 'figures', [opening, ...sections].join('\n'), runs);
   writeCharts('charts', chartsOf(results));
 }
 
-function sectionOf(result: ShownResult): string {
+function mostCommonVersion(runs: readonly Measurement[]): string {
+  const count = ({ version }: Measurement): number => runs.filter((run) => run.version === version).length;
+  return runs.reduce((best, run) => (count(run) > count(best) ? run : best)).version;
+}
+
+function sectionOf(result: ShownResult, commonVersion: string): string {
   const { scenario, table, run } = result;
   const chart = hasChart(result) ? `\n![${table.title}](charts/${scenario.name}.svg)\n` : '';
-  return `${tableText(table)}\nMeasured with version ${run.version}.\n${chart}`;
+  const version = run.version === commonVersion ? '' : `\nMeasured with version ${run.version}.\n`;
+  return `${tableText(table)}${version}${chart}`;
 }
 
 /** Returns the SVG charts by file name. */
@@ -73,7 +82,7 @@ export function chartsOf(results: Results): Record<string, string> {
 function inOrder(results: Results): ShownResult[] {
   return SCENARIOS.flatMap((scenario) => {
     const result = results[scenario.name];
-    return result ? [{ ...result, scenario }] : [];
+    return result && !scenario.isRegressionCheck ? [{ ...result, scenario }] : [];
   });
 }
 

@@ -12,6 +12,8 @@ export interface Scenario {
   readonly nodeVersion?: number;
   /** Whether `--smoke` skips it, because another scenario runs the same code. `--only` still selects it. */
   readonly skipInSmoke?: boolean;
+  /** Whether the report leaves it out, because its figures only show whether a change has made something worse. */
+  readonly isRegressionCheck?: boolean;
   /**
    * Whether `--write` repeats it, because the README or the summary of the report cites it, and one run can mislead. A
    * scenario with a long warm-up repeats its runs itself.

@@ -91,6 +91,13 @@ export const SCENARIOS: readonly Scenario[] = [
     run: async (settings) => (await import('./scenarios/many-keys.js')).arriveAtRandom(settings),
   },
   {
+    name: 'carts',
+    isCited: true,
+    nodes: 1,
+    server: 'postgres',
+    run: async (settings) => (await import('./scenarios/carts.js')).lockCarts(settings),
+  },
+  {
     name: 'renewal',
     run: async (settings) => (await import('./scenarios/renewal.js')).renewLocks(settings),
   },
@@ -138,6 +145,7 @@ export const SCENARIOS: readonly Scenario[] = [
   },
   {
     name: 'parallel',
+    isRegressionCheck: true,
     nodes: 1,
     server: 'postgres',
     run: async (settings) => (await import('./scenarios/parallel.js')).lockInParallel(settings),

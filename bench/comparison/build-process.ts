@@ -6,6 +6,7 @@ import { Redis } from 'ioredis';
 import type { DistributedLockModuleOptions, LockManager } from 'nestjs-fenced-lock';
 import pg from 'pg';
 import type { TcpProxy } from '../../test/support/proxies/tcp-proxy.js';
+import { pickCart } from '../cart.js';
 import { redisOptions, startApplication, type Build } from '../contenders/fenced-lock.js';
 import { behindDelay } from '../network.js';
 import { DueJobs } from './due-jobs.js';
@@ -70,6 +71,11 @@ async function startInstance(roundTripMs: number): Promise<Instance> {
   return { manager, options, hangingProxy: store.hasHungNode && nodes.at(-1)!.proxy };
 }
 
+function nextKeys({ keys }: Load, prefix: string, caller: number): string | string[] {
+  if (keys === 'new') return randomUUID();
+  return keys === 'cart' ? pickCart(prefix) : `${prefix}:${caller % keys}`;
+}
+
 async function runLoad({ load, durationMs }: SampleOrder): Promise<Sample> {
   const prefix = randomUUID();
   const grants = load.instances.map(() => 0);
@@ -77,9 +83,8 @@ async function runLoad({ load, durationMs }: SampleOrder): Promise<Sample> {
   let isOver = false;
   const runCaller = async (instance: number, caller: number, { pauseMs }: Callers): Promise<void> => {
     while (!isOver) {
-      const key = load.keys === 'new' ? randomUUID() : `${prefix}:${caller % load.keys}`;
       try {
-        await instances[instance]!.manager.withLock(key, load.options, async () => {
+        await instances[instance]!.manager.withLock(nextKeys(load, prefix, caller), load.options, async () => {
           grants[instance]!++;
           await sleep(WORK_MS);
         });

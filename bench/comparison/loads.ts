@@ -32,8 +32,11 @@ export interface Callers {
 export interface Load {
   readonly name: string;
   readonly instances: readonly Callers[];
-  /** Over how many keys the callers of each instance are spread. `new`: each call has a key of its own. */
-  readonly keys: number | 'new';
+  /**
+   * Over how many keys the callers of each instance are spread. `new`: each call has a key of its own. `cart`: each call
+   * has a random list of keys.
+   */
+  readonly keys: number | 'new' | 'cart';
   readonly options: { readonly wait?: string; readonly slots?: number; readonly once?: string };
   /** Each caller is a scheduled job instead, and all are due at the same second. A sample lasts until all have run. */
   readonly areJobs?: true;
@@ -51,6 +54,7 @@ export const LOADS: readonly Load[] = [
   { name: 'four-instances', instances: Array.from({ length: 4 }, () => ({ count: 8 })), keys: 8, options: WAITING },
   { name: 'busy-and-occasional', instances: [{ count: 1 }, { count: 1, pauseMs: 300 }], keys: 1, options: WAITING },
   { name: 'slots', instances: [{ count: 6 }, { count: 6 }], keys: 1, options: { ...WAITING, slots: 3 } },
+  { name: 'carts', instances: [{ count: 6 }, { count: 6 }], keys: 'cart', options: WAITING },
   { name: 'no-wait', instances: [IMPATIENT, IMPATIENT], keys: 1, options: {} },
   { name: 'once-burst', instances: [{ count: 200 }], keys: 'new', options: { once: 'paid' } },
   { name: 'due-jobs', instances: [{ count: 60 }], keys: 'new', options: {}, areJobs: true },

@@ -30,7 +30,7 @@ const COLUMNS: readonly Column[] = [
 const TABLE = {
   title: 'A start after a downtime',
   about:
-    'The first 3 s after the application has started, on the memory store, in CPU time of the main thread. ' +
+    'The first 3 s of a simulated clock after the application has started, on the memory store, in CPU time of the main thread. ' +
     'The five jobs run each minute. Of the others, a quarter each runs every minute, every five minutes, hourly and daily. ' +
     "With `times: 'all'`, `within` is two minutes, and the figures include the runs that are caught up.",
   chart: { column: 'blockedMs', better: 'lower' },

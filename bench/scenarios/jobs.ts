@@ -28,7 +28,7 @@ export async function measureJobs(settings: ScenarioSettings): Promise<Table> {
     about:
       'One instance on one Redis. Each job has a history of 20 runs. A simulated clock skips the waiting. Bytes are the counters `total_net_output_bytes` and `aof_current_size` of the server. ' +
       `Idle figures cover ${IDLE_MINUTES} minutes, and a run is the mean of all jobs, with its lock. ` +
-      'The event loop is blocked for the longest turn of a read, as the median of these minutes. It is given in CPU time of the process, because other programs share the machine. ' +
+      'The event loop is blocked for the longest turn of a read, as the median of these minutes. It is given in CPU time of the process, because other programs share the machine. That includes compilation and garbage collection in other threads, so fewer jobs can show a longer block. ' +
       'The dashboard is its call of `locks.jobs()` every 10 s, and its first minute includes the whole history.',
     columns: [
       { key: 'idleKb', head: 'idle: kB read a minute', digits: 0 },

@@ -42,7 +42,7 @@ export async function measureRoutes(settings: ScenarioSettings): Promise<Table> 
   return {
     title: 'A route without a lock',
     about:
-      'CPU time of an Express application for a route that only returns a small object. From its first lock on, a process has an async context.',
+      'CPU time of an Express application for a route that only returns a small object. From its first lock on, a process has an async context. The ratio is the median of the ratios of all rounds.',
     columns: [
       { key: 'ratio', head: 'CPU ratio', digits: 2 },
       { key: 'cpuUs', head: 'CPU µs' },
