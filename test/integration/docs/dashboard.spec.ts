@@ -16,6 +16,18 @@ const snippets = new Snippets('docs/dashboard.md');
 const { text } = snippets;
 const code = (cell = ''): string => cell.replace(/`/g, '').replace(/^'(.*)'$/, '$1');
 
+/** Loads a file in which this source follows the guard of the page. */
+async function loadWithGuard<T>(name: string, source: string): Promise<T> {
+  const guard = snippets.claim('class AdminGuard');
+  const file = join(dirname(guard.path), name);
+  const imports = `
+    import { Module } from '@nestjs/common';
+    import { DistributedLockModule } from 'nestjs-fenced-lock';
+    import { LockDashboardModule } from 'nestjs-fenced-lock/dashboard';`;
+  await writeFile(file, [imports, guard.code, source].join('\n'));
+  return import(file) as Promise<T>;
+}
+
 describe('The page on the dashboard', () => {
   beforeAll(() => snippets.write());
   afterAll(() => snippets.remove());
@@ -31,9 +43,7 @@ describe('The page on the dashboard', () => {
 
   it('exempts only the dashboard from a global guard, and keeps its own checks', async () => {
     process.env['DASHBOARD_PASSWORD'] = 'secret';
-    const example = snippets.claim('class AdminGuard');
-    const file = join(dirname(example.path), 'global-guard.ts');
-    const source = `${example.code}
+    const source = `
       import { Controller, Get } from '@nestjs/common';
       import { APP_GUARD } from '@nestjs/core';
       import { MemoryStore } from 'nestjs-fenced-lock';
@@ -53,8 +63,7 @@ describe('The page on the dashboard', () => {
         providers: [{ provide: APP_GUARD, useClass: LoginGuard }],
       })
       export class Shop {}`;
-    await writeFile(file, source);
-    const { Shop } = (await import(file)) as { Shop: Type };
+    const { Shop } = await loadWithGuard<{ Shop: Type }>('global-guard.ts', source);
     const app = (await Test.createTestingModule({ imports: [Shop] }).compile()).createNestApplication({
       logger: false,
     });
@@ -82,7 +91,8 @@ describe('The page on the dashboard', () => {
   it('shows a guard that accepts only the correct password', async () => {
     process.env['DASHBOARD_PASSWORD'] = 'correct horse';
     // The test replaces the lock manager, so nothing connects to the address of the example.
-    const { AppModule } = await snippets.claim('class AdminGuard').load<{ AppModule: Type }>();
+    const source = `@Module({ imports: [${linesAfter(diffWith(text, 'DistributedLockModule'))}] }) export class AppModule {}`;
+    const { AppModule } = await loadWithGuard<{ AppModule: Type }>('app.module.ts', source);
     const testing = await Test.createTestingModule({ imports: [AppModule] })
       .overrideProvider(LockManager)
       .useValue(new LockManager(new MemoryStore()))

@@ -34,13 +34,13 @@ it('The page on scheduled jobs shows a route that starts a job, and reports a re
 });
 
 it('The page on scheduled jobs shows an `@Interval` job that three instances run once a minute', async () => {
-  const { RatesService } = await snippets.claim('class RatesService').load<{ RatesService: Type }>();
+  const { CleanupService } = await snippets.loadChanged<{ CleanupService: Type }>('class CleanupService', '@Interval');
   using log = jest.spyOn(console, 'log').mockReturnValue();
   jest.useFakeTimers({ doNotFake: ['nextTick', 'queueMicrotask', 'setImmediate', 'clearImmediate'] });
   onTestFinished(async () => void jest.useRealTimers());
   const store = new MemoryStore();
   for (let instance = 0; instance < 3; instance++) {
-    const app = await (await compile(store, { providers: [RatesService] })).init();
+    const app = await (await compile(store, { providers: [CleanupService] })).init();
     onTestFinished(() => app.close());
     await jest.advanceTimersByTimeAsync(15_000);
   }

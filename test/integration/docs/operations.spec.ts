@@ -1,5 +1,6 @@
-import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { writeFile } from 'node:fs/promises';
+import { runInNewContext } from 'node:vm';
 import type { DynamicModule, Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { metrics } from '@opentelemetry/api';
@@ -17,6 +18,7 @@ import { RedisServer } from '../../support/servers/redis-server.js';
 import { cleanup } from './cleanup.js';
 import { propertiesOf } from './compiler.js';
 import { tables } from './markdown.js';
+import { diffWith, linesAfter } from './page-diffs.js';
 import { Snippets } from './snippets.js';
 
 const snippets = new Snippets('docs/operations.md');
@@ -59,24 +61,20 @@ describe('The page on operations', () => {
     expect(rowsOf('metric')).toHaveLength(made.length);
   });
 
-  it('shows a provider that reports lost locks and work that exceeds its ttl', async () => {
-    const { LockAlerts } = await snippets.claim('class LockAlerts').load<{ LockAlerts: Type<{ lost: string[] }> }>();
+  it('shows a hook that reports lost locks', async () => {
+    using errors = jest.spyOn(console, 'error').mockReturnValue();
     const runtime = new ManualRuntime();
     const store = new MemoryStore(runtime);
     const locks = new LockManager(store, {}, runtime);
-    const module = await Test.createTestingModule({
-      providers: [LockAlerts, { provide: LockManager, useValue: locks }],
-    }).compile();
+    const hook = linesAfter(diffWith(text, 'onModuleInit'));
+    const provider: unknown = runInNewContext(`({ locks, ${hook} })`, { locks, console });
+    const module = await Test.createTestingModule({ providers: [{ provide: 'alerts', useValue: provider }] }).compile();
     await module.init();
     await locks.acquire('a', { ttl: '9s' });
-    await locks.acquire('b', { ttl: '1s', autoRenew: false, label: 'report' });
+    await locks.acquire('b', { ttl: '1s', autoRenew: false });
     await steal(store, 'a');
     await runtime.advance(3000);
-    expect(module.get(LockAlerts).lost).toEqual([
-      'report takes longer than its ttl of 1000 ms',
-      expect.stringMatching(/^b: expired after \d+ ms$/),
-      'a: taken after 3000 ms',
-    ]);
+    expect(errors.mock.calls).toEqual([['Lost b: expired'], ['Lost a: taken']]);
     await module.close();
   });
 

@@ -102,7 +102,7 @@ describe('The page on troubleshooting', () => {
       .exec(errors)![1]!
       .split(' | ')
       .map((reason) => reason.replace(/'/g, ''));
-    const { rows } = tables(text).find(({ head }) => head[0] === 'reason' && head[1] === 'message')!;
+    const { rows } = tables(text).find(({ head }) => head[0] === 'reason' && head[1] === 'cause')!;
     expect(rows.map(([reason]) => reason).sort()).toEqual(reasons.map((reason) => `\`${reason}\``).sort());
   });
 });

@@ -162,7 +162,7 @@ export const KNOWN_LIMITS: readonly KnownLimit[] = [
   },
   {
     name: 'unrecorded runs look missed if no instance looks before the last of their marks has expired',
-    reason: 'The store then has no trace of them. `job-rules.md` says so.',
+    reason: 'The store then has no trace of them. `design/job-record.md` says so.',
     rules: REPORTS_OF_A_COMPLETED_RUN,
     example: { scenario: 'history fails', seed: 1281 },
     applies: (time, seen, facts) =>
