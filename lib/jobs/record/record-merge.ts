@@ -25,7 +25,7 @@ import {
 } from './job-record.js';
 import { toLedger } from './ledger-facts.js';
 import type { Ledger } from './ledger.js';
-import { contains, spanAt } from './span.js';
+import { contains, spanAt, type Span } from './span.js';
 import { mayBeOfOtherKey, toOutcomes, toSpansOfDroppedEntries } from './outcome-facts.js';
 import { Scopes } from './outcome-scopes.js';
 import type { Outcomes, OutcomeSpan } from './outcomes.js';
@@ -41,9 +41,40 @@ const MOST_KEYS = 5;
 /** Stands for the calls for which the record has no room. */
 export const FURTHER_CALLS = '…';
 
+/** The parts of a merge, and their lists that several steps read. */
+interface Copies {
+  readonly all: readonly RecordPart[];
+  readonly times: readonly TimeEntry[];
+  readonly ledgers: readonly Ledger[];
+  readonly outcomes: readonly Outcomes[];
+}
+
+interface MergedFacts {
+  /** Its `ledger` and `outcomes` are not merged yet. */
+  readonly merged: JobRecord;
+  readonly gaps: readonly Gap[];
+}
+
 /** Returns the record with the facts of all parts. It keeps the id of `record`. */
 export function merge(record: JobRecord, parts: readonly RecordPart[], now: number): JobRecord {
-  const all = [record, ...parts];
+  const copies = toCopies([record, ...parts]);
+  const facts = mergeFacts(record, copies, now);
+  const lateCompletions = findLateCompletions(copies, facts.merged.settledBefore);
+  const ledgers = ledgersWithGaps(copies.ledgers, facts, lateCompletions);
+  const outcomes = outcomesWithGaps(copies.outcomes, facts, lateCompletions);
+  return compact(facts.merged, ledgers, outcomes, now);
+}
+
+function toCopies(all: readonly RecordPart[]): Copies {
+  return {
+    all,
+    times: all.flatMap((part) => part.times ?? []),
+    ledgers: all.flatMap((part) => part.ledger ?? []),
+    outcomes: all.flatMap((part) => part.outcomes ?? []),
+  };
+}
+
+function mergeFacts(record: JobRecord, { all, times, ledgers, outcomes }: Copies, now: number): MergedFacts {
   const present = (at = 0): number => (at > now + CLOCK_TOLERANCE_MS ? 0 : at);
   const latestTime = (field: 'forgottenAt' | 'settledBefore'): number =>
     Math.max(...all.map((part) => present(part[field])));
@@ -59,16 +90,8 @@ export function merge(record: JobRecord, parts: readonly RecordPart[], now: numb
   const schedules = all
     .flatMap((part) => part.schedules ?? [])
     .map((schedule) => (present(schedule.seenAt) === 0 ? { ...schedule, seenAt: 0 } : schedule));
-  const times = all.flatMap((part) => part.times ?? []);
   const requests = all.flatMap((part) => part.requests ?? []);
-  const ledgers = all.flatMap((part) => part.ledger ?? []);
-  const outcomes = all.flatMap((part) => part.outcomes ?? []);
   const hasChangingKey = labels.some((each) => each.hasChangingKey) || undefined;
-  // An instance can store a completion only after another one has settled its time, as after an outage.
-  const lateCompletions = times
-    .filter(({ type, state, time }) => type === 'method' && state === 'done' && time < settledBefore)
-    .filter(({ time }) => !mayBeOfOtherKey(outcomes, time))
-    .map(({ time }): OutcomeSpan => ({ ...spanAt(time), outcome: 'done' }));
   const registrations = groupBy(
     schedules.filter(({ seenAt }) => seenAt >= forgottenAt),
     ({ text, zone }) => `${text}\n${zone}`,
@@ -114,14 +137,40 @@ export function merge(record: JobRecord, parts: readonly RecordPart[], now: numb
     // `compact` merges the ledgers last, but must know before that which entries are resolved.
     ledger: { open: [], closed: ledgers.flatMap(({ closed }) => closed) },
   };
+  return { merged, gaps };
+}
+
+/** An instance can store a completion only after another one has settled its time, as after an outage. */
+function findLateCompletions({ times, outcomes }: Copies, settledBefore: number): Span[] {
+  return times
+    .filter(({ type, state, time }) => type === 'method' && state === 'done' && time < settledBefore)
+    .filter(({ time }) => !mayBeOfOtherKey(outcomes, time))
+    .map(({ time }) => spanAt(time));
+}
+
+/** Opens the times that were missed between two registrations, and closes the open ones that were completed late. */
+function ledgersWithGaps(
+  ledgers: readonly Ledger[],
+  { merged, gaps }: MergedFacts,
+  lateCompletions: readonly Span[],
+): readonly Ledger[] {
   const missed = gaps.flatMap((gap) => toMissedSpans(merged, gap));
-  const closed = lateCompletions
-    .map(({ first }) => spanAt(first))
-    .filter((done) => ledgers.some(({ open }) => open.some((span) => contains(span, done))));
-  if (missed.length + closed.length > 0) ledgers.push({ open: missed, closed });
-  outcomes.push({ keptFrom: 0, spans: [...lateCompletions, ...gaps.flatMap((gap) => toGapOutcomes(merged, gap))] });
-  outcomes.push({ keptFrom: 0, spans: findTimesOfUnseenSchedule(merged, outcomes) });
-  return compact(merged, ledgers, outcomes, now);
+  const closed = lateCompletions.filter((done) =>
+    ledgers.some(({ open }) => open.some((span) => contains(span, done))),
+  );
+  return missed.length + closed.length > 0 ? [...ledgers, { open: missed, closed }] : ledgers;
+}
+
+/** Adds the late completions and the gaps first, because the times of an unseen schedule depend on them. */
+function outcomesWithGaps(
+  outcomes: readonly Outcomes[],
+  { merged, gaps }: MergedFacts,
+  lateCompletions: readonly Span[],
+): readonly Outcomes[] {
+  const done = lateCompletions.map((span): OutcomeSpan => ({ ...span, outcome: 'done' }));
+  const inGaps = gaps.flatMap((gap) => toGapOutcomes(merged, gap));
+  const known = [...outcomes, { keptFrom: 0, spans: [...done, ...inGaps] }];
+  return [...known, { keptFrom: 0, spans: findTimesOfUnseenSchedule(merged, known) }];
 }
 
 interface Registration {
