@@ -1,5 +1,6 @@
 import { formatDuration } from '../../common/format-duration.js';
 import { anyResults } from '../../common/promises.js';
+import { describeValue } from '../../common/redact.js';
 import type { Clock, Runtime } from '../../common/runtime.js';
 import type { PrimaryNode, PrimaryStore } from '../fallback-store.js';
 import { smallestOffset } from '../support/server-clock.js';
@@ -109,8 +110,7 @@ export class RedlockStore implements PrimaryStore {
 
   /** The addresses of the nodes, for the log. */
   get description(): string {
-    const places = this.#group.nodes.map(({ name, database }) => (database ? `${name}/${database}` : name));
-    return `Redis ${places.join(', ')}`;
+    return `Redis ${this.#group.nodes.map(describePlace).join(', ')}`;
   }
 
   /** Without the option, replicas are a choice and no mistake. An option that is too low causes a warning instead. */
@@ -352,4 +352,9 @@ function ping(node: LockNode, timeoutMs: number, clock: Clock): Promise<NodeHeal
       onLateReply: () => undefined,
     });
   });
+}
+
+function describePlace({ name, database, keyPrefix }: LockNode): string {
+  const address = database ? `${name}/${database}` : name;
+  return keyPrefix ? `${address} (keyPrefix ${describeValue(keyPrefix)})` : address;
 }

@@ -178,6 +178,8 @@ export interface LockNode extends PrimaryNode {
   readonly name: string;
   /** The number of the database that has the locks. */
   readonly database?: number;
+  /** What the client puts before each key. Clients with different prefixes don't see each other's locks. */
+  readonly keyPrefix?: string;
   /** Compares the clock of this process with that of the node. */
   readonly clock?: ServerClock | undefined;
   /** Returns why the server can't store locks safely, such as a setting that lets it delete them. Undefined if it can. */
