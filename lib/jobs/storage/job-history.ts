@@ -22,7 +22,8 @@ import {
 /** How long a run waits for a request that decides nothing. A job also runs while nothing can be recorded. */
 export const LONGEST_REQUEST_MS = 500;
 /** How long a run waits for a request that a decision depends on. A slow store answers within this time. */
-const ANSWER_PATIENCE_MS = 10_000;
+const PATIENT_WAIT = { limitMs: 10_000, steps: 8 };
+const SHORT_WAIT = { limitMs: LONGEST_REQUEST_MS, steps: 2 };
 const READ_AGAIN_MS = 250;
 const DAY_MS = 86_400_000;
 /** How long an overdue job is reported, for example if it was removed from the application. */
@@ -42,7 +43,7 @@ export class JobHistory {
   readonly failures: HistoryFailures;
   /** The copies of events that each shared log had when it was last read or written. */
   readonly #copies = new Map<string, readonly string[]>();
-  /** These requests have had no answer within `ANSWER_PATIENCE_MS`. Until one has, they must not hold up each run for so long. */
+  /** These requests have had no answer within `PATIENT_WAIT`. Until one has, they must not hold up each run for so long. */
   readonly #unanswered = new Set<'read' | 'write'>();
 
   constructor(private readonly context: JobContext) {
@@ -177,12 +178,17 @@ export class JobHistory {
   }
 
   async #await(kind: 'read' | 'write', answer: Promise<boolean>): Promise<void> {
-    let isAnswered = false;
+    let isAnswered: boolean | undefined;
     const noted = answer.then((hasSucceeded) => {
       isAnswered = hasSucceeded;
       if (hasSucceeded) this.#unanswered.delete(kind);
     });
-    await waitAtMost(this.context.runtime, this.#unanswered.has(kind) ? LONGEST_REQUEST_MS : ANSWER_PATIENCE_MS, noted);
+    const { limitMs, steps } = this.#unanswered.has(kind) ? SHORT_WAIT : PATIENT_WAIT;
+    // A blocked event loop reads no answer. As in `ServerTimeout`, a block uses up only one step, however long it lasts.
+    for (let step = 0; step < steps; step++) {
+      await waitAtMost(this.context.runtime, limitMs / steps, noted);
+      if (isAnswered !== undefined) break;
+    }
     if (!isAnswered) this.#unanswered.add(kind);
   }
 

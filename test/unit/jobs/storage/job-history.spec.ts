@@ -304,3 +304,41 @@ describe('The history of scheduled jobs', () => {
     expect(await locks.health()).toMatchObject({ status: 'up', overdueJobs: [] });
   });
 });
+
+describe.each(['read', 'write'])('The wait of a run for a %s', (kind) => {
+  function startWait(history: JobHistory) {
+    const wait = { hasEnded: false, answer: (): void => undefined };
+    const answered = new Promise<void>((resolve) => (wait.answer = resolve));
+    const ended = kind === 'read' ? history.awaitRead(() => answered) : history.awaitWrite(answered);
+    void ended.then(() => (wait.hasEnded = true));
+    return wait;
+  }
+
+  it.each([[[10_000]], [[60_000]], [[11_000, 11_000, 11_000]]])(
+    'outlasts blocks of the event loop of %j ms',
+    async (blocks) => {
+      const { runtime, locks } = manualLocks();
+      const wait = startWait(historyOf(locks));
+      for (const blockMs of blocks) {
+        runtime.pause(blockMs);
+        await runtime.advance(1);
+      }
+      expect(wait.hasEnded).toBe(false);
+      wait.answer();
+      await runtime.advance(0);
+      expect(wait.hasEnded).toBe(true);
+    },
+  );
+
+  it('ends after 10 s without an answer, and the next one after 500 ms', async () => {
+    const { runtime, locks } = manualLocks();
+    const history = historyOf(locks);
+    for (const limitMs of [10_000, 500]) {
+      const wait = startWait(history);
+      await runtime.advance(limitMs - 1);
+      expect(wait.hasEnded).toBe(false);
+      await runtime.advance(1);
+      expect(wait.hasEnded).toBe(true);
+    }
+  });
+});
