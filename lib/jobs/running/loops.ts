@@ -1,8 +1,8 @@
-import { toVariant } from '../job-identity.js';
 import { JOB_KINDS } from '../job-kind.js';
-import type { Job, SchedulerScope } from '../job.js';
+import { loopVariantOf, type Job, type SchedulerScope } from '../job.js';
 import { recordIdOf } from '../record/job-record.js';
 import { Loop, type SharedByLoops } from './loop.js';
+import { describeSharedCaller } from './run-messages.js';
 import { isFromMonitor, type RunContext } from './run-steps.js';
 
 /** The loops of this instance. A cron job has one for each method with `oncePerTick` that it calls. */
@@ -15,10 +15,10 @@ export class Loops {
 
   /** Begins the loops that the code of this tick is known to have. Otherwise, a loop begins with its first call. */
   ticked(scope: SchedulerScope): void {
-    const { time, caller, isFalseStart, repeat } = scope.tick;
+    const { time, isFalseStart, repeat } = scope.tick;
+    const variant = loopVariantOf(scope.tick);
     // With `waitForCompletion`, the scheduler has ticks for which it calls no code.
-    if (time === undefined || caller === undefined || isFalseStart || !scope.ended) return;
-    const variant = toVariant(caller);
+    if (time === undefined || variant === undefined || isFalseStart || !scope.ended) return;
     for (const { job } of this.jobs.ownJobs.withAnyOf([variant])) {
       const isDue = !repeat || repeat.loop?.recordId === recordIdOf(job);
       if (JOB_KINDS[job.kind].isLoop && job.variant === variant && isDue) this.#loopOf(job, scope);
@@ -44,8 +44,15 @@ export class Loops {
 
   #loopOf(job: Job, scope: SchedulerScope): Loop {
     const loops = this.#loops.get(scope) ?? new Map<string, Loop>();
-    const loop = loops.get(recordIdOf(job)) ?? new Loop(this.jobs, this.#shared, job, scope);
+    const loop = loops.get(recordIdOf(job)) ?? this.#begin(job, scope);
     this.#loops.set(scope, loops.set(recordIdOf(job), loop));
     return loop;
+  }
+
+  #begin(job: Job, scope: SchedulerScope): Loop {
+    const { name, variant } = job;
+    if (variant !== undefined && this.jobs.ownJobs.host?.findCaller(variant)?.hasSharedName)
+      this.jobs.warnOnce(describeSharedCaller(name, variant));
+    return new Loop(this.jobs, this.#shared, job, scope);
   }
 }

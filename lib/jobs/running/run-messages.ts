@@ -38,6 +38,14 @@ export function describeDoubleRegistration(names: readonly string[]): string {
   );
 }
 
+export function describeSharedCaller(method: string, caller: string): string {
+  return (
+    `The cron job ${caller} calls ${method}, and another cron job has the same class name and method name. They count as one job, so runs can be left out, and \`catchUp\` can start the wrong one. ` +
+    'Give the other job a `name` in @Cron. If both call a `oncePerTick` method, give each its own `name`, and deploy that while no run is incomplete. ' +
+    'If both come from one class, provide it only once, or provide a subclass for each configuration.'
+  );
+}
+
 export function describeEveryInstance(method: string): string {
   return (
     `A scheduled job without a lock calls ${method}, so each instance runs it, one after the other. ` +

@@ -1,6 +1,6 @@
 import { toKeys } from '../../common/lock-key.js';
 import { toVariant, type JobDescription } from '../../jobs/job-identity.js';
-import type { Job, Tick, TickScope } from '../../jobs/job.js';
+import { loopVariantOf, type Job, type Tick, type TickScope } from '../../jobs/job.js';
 import type { ScheduledJobs } from '../../jobs/scheduled-jobs.js';
 import { describeMethod, type LockedMethod } from '../locked-method.js';
 import { roleOf } from '../method-role.js';
@@ -56,7 +56,7 @@ export function toJob(
     hasOwnRememberFor: method.options.rememberFor !== undefined,
     isWrapped,
   };
-  if (isCalledByLoop) return { ...job, variant: tick?.caller && toVariant(tick.caller) };
+  if (isCalledByLoop) return { ...job, variant: tick && loopVariantOf(tick) };
   if (typeof method.key !== 'function') return job;
   const key = fixedResult(method, instance, keys?.join(' + '));
   return key === null ? { ...job, hasChangingKey: true } : { ...job, variant: toVariant(key) };

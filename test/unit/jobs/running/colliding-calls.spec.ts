@@ -2,9 +2,12 @@ import { describe, expect, it } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import { WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { CollidingCalls, MOST_CALLS, MOST_TIMES } from '../../../../lib/jobs/running/colliding-calls.js';
-import { jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../../support/locks/job-application.js';
+import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../../support/locks/job-application.js';
 
-describe('Two cron jobs that call one `oncePerTick` method for the same time', () => {
+describe.each([
+  { form: 'an expression', schedule: MONTHLY, records: 2 },
+  { form: 'a date', schedule: DUE, records: 1 },
+])('Two cron jobs with $form that call one `oncePerTick` method for the same time', ({ schedule, records }) => {
   const world = setUpApplications();
 
   /** Returns how many of the four calls have run. */
@@ -12,7 +15,7 @@ describe('Two cron jobs that call one `oncePerTick` method for the same time', (
     let sent = 0;
     const Reports = jobClass('Reports.send', [WithLock(key, { oncePerTick: true, ...options })], () => void sent++);
     const callers = ['daily', 'weekly'].map((name, index) =>
-      jobClass(`Tasks${index}.tick`, [Cron(MONTHLY, { ...UTC, name })], async () => {
+      jobClass(`Tasks${index}.tick`, [Cron(schedule, { ...UTC, name })], async () => {
         await sleep(index * 1000);
         for (const tenant of ['north', 'south']) await app.get(Reports).send(tenant, kinds[index]);
       }),
@@ -30,6 +33,12 @@ describe('Two cron jobs that call one `oncePerTick` method for the same time', (
 
   it('cause no warning if the key has the difference', async () => {
     expect([await runBoth('report:{0}:{1}', ['brief', 'detailed']), world.lines]).toEqual([4, []]);
+  });
+
+  it('have a record each only if they recur', async () => {
+    await runBoth('report:{0}:{1}', ['brief', 'detailed']);
+    const logs = [...(await world.memory.readLogs()).keys()];
+    expect(logs.filter((log) => log.endsWith(' record'))).toHaveLength(records);
   });
 
   it('cause no warning if `once` has the difference', async () => {
