@@ -7,7 +7,7 @@ import type { FailoverState, FailoverStateChange, HandOff, QueueEntry } from '..
 export type AuthorityState = FailoverState;
 /** A change of the failover state. @deprecated Use `FailoverStateChange`. */
 export type AuthorityChange = FailoverStateChange;
-/** A grant for an attempt in the queue. @deprecated Use `HandOff`. */
+/** A grant for an attempt in the queue. @deprecated Only `take` uses it. */
 export type Turn = HandOff;
 /** A method that can fail on demand. @deprecated Use `StoreMethod`. */
 export type StoreVerb = 'acquire' | 'renew' | 'release' | 'raise' | 'inspect' | 'list' | 'forceRelease';
@@ -43,7 +43,7 @@ declare module '../stores/lock-store.js' {
     together?<T>(callback: () => T): T;
     /** @deprecated Use `onRelease`. */
     onFree?(key: string, wake: () => void, owner?: string): () => void;
-    /** @deprecated Use `takeHandOff`. */
+    /** @deprecated The lock manager doesn't call it, so you can remove it. */
     take?(key: string, owner: string): HandOff | undefined;
     /** @deprecated Use `leaveQueue`. */
     leave?(key: string, owner: string): void;

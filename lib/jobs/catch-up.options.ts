@@ -6,7 +6,7 @@ import { checkChoice, invalidNumber } from '../common/options.js';
 export interface CatchUpOptions {
   /**
    * For how long after its scheduled time a run can begin. A run that has begun is also completed after that, unless the
-   * next scheduled time comes first and `times` is `'latest'`.
+   * next scheduled time comes first and `times` is `'latest'`. A number means seconds.
    */
   readonly within: Duration;
   /** How often a run starts at most, from 1 to 100. An attempt that a shutdown interrupts doesn't count. Default: 3. */

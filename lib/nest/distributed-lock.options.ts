@@ -57,12 +57,13 @@ export interface DistributedLockModuleOptions {
   /**
    * How long a node may take to respond before a request to it counts as failed. Lower values detect a failed node
    * sooner, but also fail nodes that are only slow. Default: 1 s. Never more than a third of the ttl.
+   * A number means seconds.
    */
   readonly nodeTimeout?: Duration;
   /**
    * How long a node that has started without data grants no locks. It may have lost locks that are still held. If this
-   * is shorter than the longest ttl in use, a second holder is possible. Default: 0 with one node, the ttl of
-   * `defaults` with three or more.
+   * is shorter than the longest `ttl` or `minHold` in use, a second holder is possible. Default: 0 with one node, the
+   * ttl of `defaults` with three or more. A number means seconds.
    */
   readonly quarantine?: Duration;
   /**
@@ -75,7 +76,8 @@ export interface DistributedLockModuleOptions {
    * How long `app.close()` waits for each call under a lock. Its signal aborts shortly before. Calls can still arrive
    * during a shutdown, so keep it below half the time that your platform allows (Kubernetes: 30 s by default). Otherwise
    * the process is killed and its keys stay busy until their ttl ends. Default: the hooks of the application start
-   * after 7 s at the latest, and open HTTP requests are not aborted.
+   * after 7 s at the latest, and open HTTP requests are not aborted. If you set it, it also limits those requests.
+   * A number means seconds.
    */
   readonly shutdownTimeout?: Duration;
   /**

@@ -16,11 +16,11 @@ export interface NestjsLocksStoreOptions {
   readonly nodes: readonly RedisNodeEntry[];
   /** Separates these locks from those of other applications on the same servers. Default: none. */
   readonly namespace?: string;
-  /** How long a node may take to respond. */
+  /** How long a node may take to respond. A number means seconds. */
   readonly nodeTimeout?: Duration;
   /**
    * How long a node that has started without data grants no locks. With three or more nodes, set it to the longest ttl
-   * in use. Default: 30 s, 0 with one node.
+   * in use. Default: 30 s, 0 with one node. A number means seconds.
    */
   readonly quarantine?: Duration;
 }

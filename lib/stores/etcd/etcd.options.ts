@@ -15,7 +15,7 @@ export interface EtcdOptions {
   readonly password?: string;
   /** Certificates for URLs with `https`. */
   readonly tls?: TlsOptions;
-  /** How long a server may take to answer before the store asks the next one. Default 1 s. */
+  /** How long a server may take to answer before the store asks the next one. Default 1 s. A number means seconds. */
   readonly timeout?: Duration;
 }
 

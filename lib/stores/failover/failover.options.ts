@@ -14,11 +14,15 @@ export interface FailoverOptions {
   /**
    * How long an instance may use Redis after it has read the failover state in PostgreSQL. Default 6 s, at least 300
    * ms. A longer lease tolerates longer interruptions of PostgreSQL, but makes each switch longer.
+   * A number means seconds.
    */
   readonly lease?: Duration;
-  /** How long Redis must fail before an instance reports it as down. Default 3 s, to ignore short interruptions. */
+  /**
+   * How long Redis must fail before an instance reports it as down. Default 3 s, to ignore short interruptions.
+   * A number means seconds.
+   */
   readonly failoverAfter?: Duration;
-  /** How long Redis must work again before an instance reports it as up. Default 10 s. */
+  /** How long Redis must work again before an instance reports it as up. Default 10 s. A number means seconds. */
   readonly returnAfter?: Duration;
   /** Called for each change of the failover state that this instance sees. Errors that it throws are logged. */
   readonly onStateChange?: (change: FailoverStateChange) => void;

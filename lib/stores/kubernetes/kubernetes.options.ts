@@ -15,7 +15,7 @@ export interface KubernetesOptions {
   readonly leaseNamespace?: string;
   /**
    * How long the API server may take to answer. After that, an attempt fails with `LockUnavailableError`. A renewal is
-   * repeated after a third of the ttl at the latest. Default 5 s.
+   * repeated after a third of the ttl at the latest. Default 5 s. A number means seconds.
    */
   readonly timeout?: Duration;
 }

@@ -20,7 +20,7 @@ export interface ZooKeeperOptions {
   /**
    * How long the keys of a crashed, frozen or disconnected process stay locked, whatever their ttl. A process that gets
    * no answer gives its locks up after half of this time. The servers accept 2 to 20 of their ticks, usually 4 s to 40
-   * s. Default 10 s.
+   * s. Default 10 s. A number means seconds.
    */
   readonly sessionTimeout?: Duration;
   /** The node under which the store keeps its data, such as `/apps/billing`. Default `/`. */
