@@ -1,5 +1,5 @@
 import { formatTime } from '../../common/errors.js';
-import { findWaitingSpans } from '../planning/waiting-runs.js';
+import { findStartableSpans } from '../planning/waiting-runs.js';
 import { currentScheduleOf, isDoneOrResolved, START_GRACE_MS, type JobRecord } from '../record/job-record.js';
 import { hasUnknownTimes } from '../record/outcome-facts.js';
 import { contains, spanAt, type Span } from '../record/span.js';
@@ -147,7 +147,7 @@ export function adviseOnList(job: WatchedJob, now: number, flags: string): strin
 function findTimesUnderWay(record: JobRecord, now: number): Span[] {
   const running = record.times.filter(({ state }) => state === 'running');
   const requested = [...findRequests(record, 'waiting'), ...findRequests(record, 'running')];
-  return [...[...running, ...requested].map(({ time }) => spanAt(time)), ...findWaitingSpans(record, now)];
+  return [...[...running, ...requested].map(({ time }) => spanAt(time)), ...findStartableSpans(record, now)];
 }
 
 /** Returns what to do about the times that are not done. */

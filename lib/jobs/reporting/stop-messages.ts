@@ -1,7 +1,7 @@
 import { formatTime } from '../../common/errors.js';
 import { findRetry, latestEntry } from '../planning/incomplete-run.js';
 import { findNextCatchUp } from '../planning/job-planner.js';
-import { findResolvedSpans, findWaitingSpans } from '../planning/waiting-runs.js';
+import { findResolvedSpans, findStartableSpans } from '../planning/waiting-runs.js';
 import { currentScheduleOf, findTime, START_GRACE_MS, type JobRecord } from '../record/job-record.js';
 import { findRequests } from '../record/requested-runs.js';
 import { asLost } from '../record/time-entry.js';
@@ -102,7 +102,7 @@ export function describeStartAfterPause({ record }: WatchedJob, now: number): st
 
 /** Only an instance knows the inner times of a backlog, so this names its ends, and what is resolved between them. */
 function describeWaitingRuns(record: JobRecord, now: number): string | undefined {
-  const waiting = findWaitingSpans(record, now);
+  const waiting = findStartableSpans(record, now);
   if (waiting.length === 0) return undefined;
   const all = { first: waiting[0]!.first, last: waiting.at(-1)!.last };
   const format = (time: number): string => formatTime(new Date(time));

@@ -1,4 +1,4 @@
-import { describe, expect, it } from '@jest/globals';
+import { beforeEach, describe, expect, it } from '@jest/globals';
 import { jobs } from '../../../../lib/cli/job-commands.js';
 import { parseArguments } from '../../../../lib/cli/usage.js';
 import { PHRASES } from '../../../support/phrases.js';
@@ -59,5 +59,40 @@ describe("With `times: 'all'`, `jobs <name>`", () => {
     await pass(300_000);
     expect(work.done).toEqual(['0', '20', '40', '60']);
     expect(await run('jobs', NAME)).not.toContain(PHRASES.catchUpPending);
+  });
+});
+
+describe('If the last instance stops with a backlog,', () => {
+  const start = () => world.start(cronJob(RARE, { catchUp: { within: '2h', times: 'all' } }));
+
+  beforeEach(async () => {
+    work.durationMs = 4 * PERIOD_MS + 300_000;
+    const instance = await start();
+    await passUntil(work.durationMs - 300);
+    await instance.stop();
+    work.durationMs = 100;
+  });
+
+  it.each([
+    { minutes: [20, 80], done: ['0', '100'] },
+    { minutes: [60], done: ['0', '20', '40', '80', '100'] },
+  ])(
+    '--resolve keeps the runs of $minutes from starting, also after a further time is missed',
+    async ({ minutes, done }) => {
+      await passUntil(5.5 * PERIOD_MS);
+      expect(await resolve(...minutes)).toMatch(/^Resolved: /);
+      await start();
+      await pass(120_000);
+      expect(work.done).toEqual(done);
+    },
+  );
+
+  it('`jobs` promises no start of a run whose window has ended', async () => {
+    await passUntil(8.5 * PERIOD_MS);
+    expect(await run('jobs', NAME)).toMatch(/has yet to start the open runs after \S+ 03:50:00 UTC/);
+    await passUntil(12 * PERIOD_MS);
+    const report = await run('jobs', NAME);
+    expect(report).toMatch(/4 runs +skipped/);
+    expect(report).not.toContain(PHRASES.catchUpPending);
   });
 });
