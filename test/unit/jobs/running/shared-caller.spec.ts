@@ -66,10 +66,33 @@ describe('A `oncePerTick` job without a `name`', () => {
     class UsTasks extends Tasks {
       override region = 'us';
     }
-    expect(await runUntil(1, [Tasks, UsTasks])).not.toContainEqual(WARNING);
+    expect(await runUntil(1, [Tasks, UsTasks])).toEqual([]);
     await passUntil(DUE, 2 * PERIOD_MS + 10_000);
     await runUntil(2, [Tasks, UsTasks]);
     expect(done.toSorted()).toEqual(['eu', 'eu', 'eu', 'us', 'us', 'us']);
+  });
+
+  it('is caught up beside another such job once each has a `name`', async () => {
+    const Billing = jobClass('Billing.bill', [WithLock('{0}', { oncePerTick: true, catchUp: '1h' })], (work) =>
+      done.push(work),
+    );
+    const loops = (hasNames: boolean): Provider[] =>
+      ['fees', 'rent'].map((name) => {
+        class Loop {
+          constructor(private readonly billing: { bill(work: string): Promise<void> }) {}
+
+          @Cron(SCHEDULE, { ...UTC, ...(hasNames && { name }) })
+          async handleCron(): Promise<void> {
+            await this.billing.bill(name);
+          }
+        }
+        return { provide: name, inject: [Billing], useFactory: (billing) => new Loop(billing) };
+      });
+    expect(await runUntil(0, [Billing, ...loops(false)])).toEqual([expect.stringContaining('its own `name`')]);
+    expect(await runUntil(1, [Billing, ...loops(true)])).toEqual([]);
+    await passUntil(DUE, 2 * PERIOD_MS + 10_000);
+    await runUntil(2, [Billing, ...loops(true)]);
+    expect(done.toSorted()).toEqual(['fees', 'fees', 'fees', 'rent', 'rent', 'rent']);
   });
 
   it.each<[string, Provider[]]>([
