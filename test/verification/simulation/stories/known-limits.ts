@@ -54,6 +54,18 @@ export const KNOWN_LIMITS: readonly KnownLimit[] = [
     },
   },
   {
+    name: 'a job that returns disabled before the first run of a new schedule reports the times of the earlier one',
+    reason: 'No run has shown which schedule counts in the downtime. None of these times is caught up.',
+    rules: ['the log names a time that was not due'],
+    example: { scenario: 'disabled', seed: 486 },
+    applies: (time, { runs }, facts) => {
+      const earlier = runs.findLast(({ from }) => from <= time)?.life.schedule;
+      const [next] = facts.startedBetween(time, Infinity);
+      if (!earlier || !next?.isDisabled || facts.hasInstances(time)) return false;
+      return next.schedule !== earlier && hasTime(earlier, time);
+    },
+  },
+  {
     name: 'a rollback takes a skipped time of the newer schedule out of `givenUp`',
     reason: 'A run of the restored schedule had the key for that period. A warning and the list name the time.',
     rules: ["times: 'all' does not list an open time"],
