@@ -1,5 +1,4 @@
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
-import { writeFile } from 'node:fs/promises';
 import { runInNewContext } from 'node:vm';
 import type { DynamicModule, Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
@@ -155,9 +154,8 @@ describe('The page on namespaces', () => {
   it('shows a module with a namespace, whose locks exclude only those of the same namespace', async () => {
     const server = await RedisServer.start();
     afterwards(() => server.stop());
-    const example = page.claim('class AppModule');
-    await writeFile(example.path, example.code.replace('redis://localhost:6379', server.url));
-    const { AppModule } = await example.load<{ AppModule: Type<object> }>();
+    process.env['REDIS_URL'] = server.url;
+    const { AppModule } = await page.claim('class AppModule').load<{ AppModule: Type<object> }>();
     const tryInNewApplication = async (module: Type | DynamicModule): Promise<boolean> => {
       const app = await Test.createTestingModule({ imports: [module] }).compile();
       afterwards(() => app.close());

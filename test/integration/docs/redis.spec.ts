@@ -1,4 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { writeFile } from 'node:fs/promises';
 import type { Type } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Redis, type Cluster } from 'ioredis';
@@ -83,15 +84,16 @@ describe('docs/redis.md', () => {
     expect(lock.held).toBe(true);
   }, 60_000);
 
-  it('shows a module that uses Redis Cluster', async () => {
+  // hosted/first-connection.spec.ts runs the same module with TLS.
+  it('shows a module that uses Redis Cluster, also without `tls`', async () => {
     const cluster = await RedisCluster.start();
     afterwards(() => cluster.stop());
-    process.env['REDIS_CLUSTER_URLS'] = cluster.servers.map(({ port }) => `redis://127.0.0.1:${port}`).join(',');
-    const { AppModule, cluster: client } = await snippets
-      .claim('new Cluster')
-      .load<{ AppModule: Type; cluster: Cluster }>();
-    afterwards(async () => client.disconnect());
-    await expectLocking(AppModule);
+    process.env['REDIS_URL'] = `redis://127.0.0.1:${cluster.servers[0]!.port}`;
+    const example = snippets.claim('new Cluster');
+    await writeFile(example.path, example.code.replace('tls: { servername: host }, ', ''));
+    const setup = await example.load<{ AppModule: Type; cluster?: Cluster }>();
+    afterwards(async () => setup.cluster?.disconnect());
+    await expectLocking(setup.AppModule);
   }, 60_000);
 
   it('shows a module that uses the connection options of a client of node-redis', async () => {

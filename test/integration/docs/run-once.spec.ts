@@ -105,11 +105,11 @@ describe('The page on work that runs once', () => {
   });
 
   it('shows work under a lock that the application acquires itself', async () => {
-    const { UsersService } = await snippets
-      .claim('class UsersService')
-      .load<{ UsersService: Type<{ migrate(): Promise<string> }> }>();
-    const [service] = await start(UsersService, new MemoryStore());
-    expect(await service.migrate()).toBe('done');
-    expect(await service.migrate()).toMatch('already done');
+    const { migrate } = await snippets
+      .claim('function migrate')
+      .load<{ migrate: (locks: LockManager) => Promise<string> }>();
+    const locks = new LockManager(new MemoryStore());
+    expect(await migrate(locks)).toBe('done');
+    expect(await migrate(locks)).toMatch('already done');
   });
 });

@@ -5,6 +5,7 @@ import { basename, join } from 'node:path';
 import { toJest } from '../../support/jest/test-dialects.js';
 import { root } from './root.js';
 import { codeBlocks, type CodeBlock } from './markdown.js';
+import { changedSetups } from './module-setup.js';
 import { applyChanges, diffWith } from './page-diffs.js';
 
 /** This folder is inside the repository so that the snippets can import its packages. */
@@ -19,7 +20,7 @@ export class Snippets {
   /** `page` is a path relative to the root of the repository. */
   constructor(readonly page: string) {
     this.text = readFileSync(join(root, page), 'utf8');
-    this.blocks = withMembers(codeBlocks(this.text, 'ts'));
+    this.blocks = [...withMembers(codeBlocks(this.text, 'ts')), ...changedSetups(this.text)];
   }
 
   /** Returns the only block that contains this text. */

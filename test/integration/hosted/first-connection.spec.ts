@@ -17,12 +17,14 @@ import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 import { PHRASES } from '../../support/phrases.js';
 import { CliRun } from '../cli/cli-run.js';
+import { MODULE_SETUP } from '../docs/module-setup.js';
 import { Snippets } from '../docs/snippets.js';
 import { forTest, openLocks, openRedis } from './open-locks.js';
 import { PASSWORD, startSecureCluster, startSecurePostgres, startSecureRedis } from './secure-servers.js';
 import type { SecureServer } from './secure-servers.js';
 
-const page = new Snippets('docs/production.md');
+const page = new Snippets('docs/redis.md');
+const clusterSetup = page.claim('new Cluster').code;
 const host = 'localhost';
 const UNTRUSTED = /certificate.*: to trust it, set .*NODE_EXTRA_CA_CERTS/;
 
@@ -94,11 +96,10 @@ async function expectStatus(flags: string[], env: Record<string, string>, code: 
 }
 
 describe.each([
-  ['Redis with TLS', "nodes: [process.env['REDIS_URL']!]", 'redis', []],
-  ['a Cluster that announces IP addresses', 'new Cluster', 'byAddress', ['--cluster']],
-  ['a Cluster that announces host names', 'new Cluster', 'byName', ['--cluster']],
-] as const)('The setup of docs/production.md for %s', (_name, text, server, flags) => {
-  const { code } = page.claim(text);
+  ['Redis with TLS', MODULE_SETUP, 'redis', []],
+  ['a Cluster that announces IP addresses', clusterSetup, 'byAddress', ['--cluster']],
+  ['a Cluster that announces host names', clusterSetup, 'byName', ['--cluster']],
+] as const)('The setup of docs/redis.md for %s', (_name, code, server, flags) => {
   const variables = (password?: string): Record<string, string> => ({
     REDIS_URL: redisUrl(servers[server], password),
     NODE_EXTRA_CA_CERTS: authority.own.certFile,
@@ -157,12 +158,13 @@ describe('A connection whose certificate is refused', () => {
   });
 });
 
-describe('The setup of docs/production.md for PostgreSQL', () => {
-  const { code } = new Snippets('docs/postgres.md').claim('class AppModule');
+describe('The setup of docs/postgres.md for TLS', () => {
+  const postgresPage = new Snippets('docs/postgres.md');
+  const { code } = postgresPage.claim('class AppModule');
 
   function databaseUrl(password = PASSWORD): string {
     return /DATABASE_URL='(.*)'/
-      .exec(page.text)![1]!
+      .exec(postgresPage.text)![1]!
       .replace(
         'user:password@host:5432/app',
         `app:${encodeURIComponent(password)}@${host}:${servers.postgres.port}/postgres`,

@@ -1,10 +1,9 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import type { Type } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Cluster, Redis } from 'ioredis';
 import { createClient } from 'redis';
 import { systemRuntime } from '../../../lib/common/runtime.js';
-import { LockManager } from '../../../lib/index.js';
+import { DistributedLockModule, LockManager } from '../../../lib/index.js';
 import { connect } from '../../../lib/stores/redis/node/connection.js';
 import { Subscriptions } from '../../../lib/stores/redis/pubsub/subscriptions.js';
 import type { RedisClient, RedisNodeEntry } from '../../../lib/stores/redis/redis-client.js';
@@ -98,13 +97,14 @@ describe('A password that expires', () => {
     await page.write();
     onTestFinished(() => page.remove());
     Object.assign(process.env, { REDIS_URL: redis.url, REDIS_USER: username });
-    const { client, AppModule, useToken } = await page
+    const { client, useToken } = await page
       .claim('useToken')
-      .load<{ client: Redis; AppModule: Type; useToken: (token: string) => Promise<void> }>();
+      .load<{ client: Redis; useToken: (token: string) => Promise<void> }>();
     onTestFinished(() => client.disconnect());
     await setPassword(redis, 'first');
     await useToken('first');
-    const locks = (await forTest(NestFactory.createApplicationContext(AppModule, { logger: false }))).get(LockManager);
+    const root = { module: class AppModule {}, imports: [DistributedLockModule.forRoot({ nodes: [client] })] };
+    const locks = (await forTest(NestFactory.createApplicationContext(root, { logger: false }))).get(LockManager);
     const lock = await (await openRedis([redis.url])).locks.acquire('report');
     const waiting = locks.withLock('report', { wait: '1m' }, async () => 'done');
     await expectSubscriber(redis);
