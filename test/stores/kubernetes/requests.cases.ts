@@ -66,6 +66,20 @@ export function requestsCases(lab: KubernetesLab): void {
     await next.release();
   });
 
+  it('are not needed for a waiting call to learn that a released key is kept', async () => {
+    const [holder, waiter] = [await lab.open(), await lab.open()];
+    await holder.acquire('rate', 'a', TTL_MS);
+    await waiter.acquire('rate', 'b', TTL_MS, {});
+    let woken = 0;
+    const stop = waiter.onRelease('rate', () => woken++);
+    await holder.release('rate', 'a', TTL_MS);
+    await eventually(() => expect(woken).toBeGreaterThan(0));
+    takeRequests();
+    expect(await waiter.acquire('rate', 'c', TTL_MS, {})).toMatchObject({ released: true });
+    expect(takeRequests()).toBe('');
+    stop();
+  });
+
   it('are repeated after the time that an overloaded server asks for', async () => {
     const store = await lab.open();
     takeRequests();
