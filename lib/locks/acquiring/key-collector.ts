@@ -63,6 +63,11 @@ export class KeyCollector {
     return this.#reserved.length > 0 ? 'reserving' : 'returning';
   }
 
+  /** Must be called when the key that the call waits for may have been released. */
+  releaseNoticed(): void {
+    this.#slowKey.releaseNoticed();
+  }
+
   /** @param call missing for an attempt that joins no queue. Only for a single key. */
   attempt(call?: WaitingCall): Promise<HeldLock | FailedAttempt> {
     if (this.keys.length === 1) {

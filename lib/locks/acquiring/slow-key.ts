@@ -25,10 +25,15 @@ export class SlowKey {
     this.#suspect = busyKey;
   }
 
-  /** So does a holder that outlasts each possible reservation, which saves the call a turn. */
+  /** PostgreSQL names no owner in a refusal, so only its notifications show that a key has another holder. */
+  releaseNoticed(): void {
+    this.#holder = undefined;
+  }
+
+  /** After the first timeout, a holder that outlasts each possible reservation confirms it too. That saves a turn. */
   refused({ busyKey: key, owner }: FailedAttempt, now: number): void {
     const holder = this.#holder;
-    if (owner === undefined || holder?.owner !== owner || holder.key !== key) this.#holder = { key, owner, since: now };
+    if (holder?.key !== key || holder.owner !== owner) this.#holder = { key, owner, since: now };
     else if (key === this.#suspect && now - holder.since > this.longestReservationMs) this.#slowKey = key;
   }
 }

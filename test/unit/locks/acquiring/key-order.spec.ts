@@ -45,35 +45,34 @@ describe('A waiting list of keys', () => {
     expect(await taken()).toEqual(['a', 'b']);
   });
 
-  it.each([
-    { store: 'names the holder', wrap: undefined, timeouts: 1 },
-    { store: 'names no holder', wrap: withoutOwners, timeouts: 2 },
-  ])('keeps a slow key out of order after $timeouts timeouts if the store $store', async ({ wrap, timeouts }) => {
-    const { runtime, take, swap, start, taken } = setUp(wrap);
-    await take('b');
-    await start(['a', 'b']);
-    await swap('a', 'b');
-    for (let round = 0; round < timeouts; round++) {
-      expect(await taken()).toEqual(['a']);
-      await swap('b', 'a');
-      await runtime.advance(3000);
+  describe.each([
+    { store: 'names the holder', wrap: undefined },
+    { store: 'names no holder', wrap: withoutOwners },
+  ])('on a store that $store', ({ wrap }) => {
+    it.each([
+      { holders: 1, timeouts: 1 },
+      { holders: 30, timeouts: 2 },
+    ])('keeps a key out of order after $timeouts timeouts behind $holders holders', async ({ holders, timeouts }) => {
+      const { runtime, memory, take, swap, start, taken } = setUp(wrap);
+      // Another instance hears of each release first, and wins the key while it wants it.
+      let isWanted = false;
+      memory.onRelease('b', () => void (isWanted && take('b')));
+      await take('b');
+      await start(['a', 'b']);
       await swap('a', 'b');
-    }
-    expect(await taken()).toEqual(['a', 'b']);
-  });
-
-  it('keeps its order after one timeout behind many short holders', async () => {
-    const { runtime, memory, take, swap, start, taken } = setUp();
-    await take('b');
-    await start(['a', 'b']);
-    await swap('a', 'b');
-    await swap('b', 'a');
-    for (let holder = 0; holder < 30; holder++) {
-      await memory.transfer('b', (await memory.inspect('b')).owner!, `short ${holder}`, HOUR_MS);
-      await runtime.advance(100);
-    }
-    await swap('a', 'b');
-    expect(await taken()).toEqual(['a']);
+      for (let round = 0; round < timeouts; round++) {
+        expect(await taken()).toEqual(['a']);
+        await swap('b', 'a');
+        isWanted = true;
+        for (let holder = 0; holder < holders; holder++) {
+          if (holder > 0) await steal(memory, 'b');
+          await runtime.advance(3000 / holders);
+        }
+        isWanted = false;
+        await swap('a', 'b');
+      }
+      expect(await taken()).toEqual(['a', 'b']);
+    });
   });
 
   it('comes before an earlier list that has reserved nothing', async () => {
