@@ -1,7 +1,8 @@
 import { toPrintable } from './printable.js';
 
 const LONGEST_SHOWN = 80;
-const STACK_FRAME = /^\s+at /;
+const SERVER_URL = /\b(?!file:)[a-z][a-z\d+]{0,19}:\/\/\S+/gi;
+const PASSWORD_TO_END_OF_LINE = /((?:password|passwd|pwd)\s*=).*/gi;
 const ERROR_FIELDS = ['code', 'message', 'error', 'err'];
 
 function shorten(text: string): string {
@@ -27,15 +28,13 @@ export function messageOf(error: unknown): string {
   return redact(error instanceof Error ? error.message : describeThrown(error));
 }
 
-/** Like `messageOf`, but with the name and the stack of the error, if it has them. */
+/** Describes an error of the application with its stack. It keeps more text than `messageOf`, such as JSON and paths. */
 export function stackOf(error: unknown): string {
-  const stack = findError(error)?.stack;
-  if (typeof stack !== 'string' || stack === '') return redact(describeThrown(error));
-  // The path of a package such as `@nestjs/core` looks like an address with credentials.
-  return stack
-    .split('\n')
-    .map((line) => (STACK_FRAME.test(line) ? line : redact(line)))
-    .join('\n');
+  const stack = isError(error) || lacksText(error) ? findError(error)?.stack : undefined;
+  const text = typeof stack === 'string' && stack !== '' ? stack : describeThrown(error);
+  return text
+    .replace(SERVER_URL, (url) => (/[@=]/.test(url) ? withoutCredentials(url) : url))
+    .replace(PASSWORD_TO_END_OF_LINE, '$1…');
 }
 
 /** Some clients reject with an object around their error, such as `{ err, url }` for RabbitMQ. */

@@ -1,7 +1,7 @@
 import { types } from 'node:util';
 import { parallelOption } from '../common/lock-key.js';
 import { OncePerMethod } from '../common/once-per-method.js';
-import { definesMethods, isInspectable } from '../common/passive-reading.js';
+import { definesMethods, isInspectable, readValue } from '../common/passive-reading.js';
 import { quote } from '../common/redact.js';
 import type { LockScope, ObservedTransaction } from './holding/lock-scope.js';
 import type { Work } from './holding/reentry-overlaps.js';
@@ -69,7 +69,9 @@ export class WorkWarnings {
 
   #checkResult({ lock }: LockScope, work: Work, result: unknown): void {
     if (!isInspectable(result)) return;
-    const isObservable = definesMethods(result, ['lift', 'subscribe']);
+    // Subscribing to a Subject starts no work. One that comes from `pipe` has a source, and can start some.
+    const isSubject = definesMethods(result, ['next', 'complete']) && !readValue(result, 'source');
+    const isObservable = definesMethods(result, ['lift', 'subscribe']) && !isSubject;
     if (!isObservable && !types.isGeneratorObject(result)) return;
     const remedy = isObservable ? 'Await `lastValueFrom(observable)`' : 'Read the generator to its end';
     this.#lazyResult.warn(
@@ -97,7 +99,8 @@ export class WorkWarnings {
       call?.method ?? sourceOf(work),
       `${call?.name ?? 'A callback of withLock()'} has ended inside of an open transaction, so its lock ${quote(lock.key)} is released before the commit. ${harm} ` +
         'Take all locks first, and then begin the transaction: move the lock to the code that begins the outermost transaction, with @WithLock above @Transactional(). ' +
-        'For an interceptor, or if the lock protects something else, see docs/with-lock.md#commit-under-the-lock.',
+        'An inner lock on the same key needs `reentrant: true`. If the locked work is saved outside of that transaction, nothing is lost. ' +
+        'For an interceptor, see docs/with-lock.md#commit-under-the-lock.',
     );
   }
 }

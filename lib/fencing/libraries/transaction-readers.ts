@@ -48,7 +48,8 @@ interface Kysely {
 const clsTransactionHost: Reader = {
   methods: ['withoutTransaction', 'isTransactionActive'],
   // The host can keep a transaction after its end, for code that nobody has awaited. So its library is asked too.
-  read: (host: TransactionHost) => (host.isTransactionActive() ? readKnownTransaction(host.tx) : undefined),
+  read: (host: TransactionHost) =>
+    methodsOf(host).isTransactionActive.call(host) ? readKnownTransaction(host.tx) : undefined,
 };
 
 const typeOrmDataSource: Reader = {
@@ -76,7 +77,7 @@ const typeOrmQueryRunner: Reader = {
 const mikroOrmManager: Reader = {
   methods: ['getUnitOfWork', 'getTransactionContext'],
   read(em: { getTransactionContext(): object | undefined }) {
-    const transaction = em.getTransactionContext();
+    const transaction = methodsOf(em).getTransactionContext.call(em);
     return transaction && readKnownTransaction(transaction);
   },
 };
@@ -158,6 +159,11 @@ export function withUnknownState(tx: object): ObservedTransaction {
 
 function findReader(readers: readonly Reader[], object: object): Reader | undefined {
   return readers.find(({ methods }) => definesMethods(object, methods));
+}
+
+/** A call through the provider itself would add a span to each trace, or use up the answer of a spy. */
+function methodsOf<T extends object>(provider: T): T {
+  return Object.getPrototypeOf(provider) as T;
 }
 
 function dataSourceOf(object: TypeOrmObject): DataSource {

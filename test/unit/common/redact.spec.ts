@@ -39,3 +39,15 @@ it('A stack keeps its frames, but not the credentials in its message', () => {
   const error = Object.assign(new Error(), { stack: `Error: no amqp://shop:secret@broker\n${frame}` });
   expect(stackOf(error)).toBe(`Error: no amqp://broker\n${frame}`);
 });
+
+it.each([
+  ['{"code":"quota","help":"https://shop.test/?key=secret"}', '{"code":"quota","help":"https://shop.test'],
+  ['Cannot load file:///app/node_modules/@shop/tax.js', 'Cannot load file:///app/node_modules/@shop/tax.js'],
+  ["Command failed: psql host=db password='top secret'", 'Command failed: psql host=db password=…'],
+])('A stack keeps the reason in %s', (message, shown) => {
+  expect(stackOf(new Error(message)).split('\n')[0]).toBe(`Error: ${shown}`);
+});
+
+it('A thrown object with its own text keeps its cause to itself', () => {
+  expect(stackOf({ toString: () => 'sync failed', cause: new Error('secret') })).toBe('sync failed');
+});

@@ -168,6 +168,14 @@ describe('A callback in the current transaction of a provider', () => {
   @Module({ providers: [EntityManager] })
   class DatabaseModule {}
 
+  it('is found without a call that a spy or a trace sees', () => {
+    onTestFinished(() => current.disable());
+    const em = new EntityManager();
+    const spy = jest.spyOn(em, 'getTransactionContext');
+    expect(current.run({}, createProviderSearch([em]))).toHaveLength(1);
+    expect(spy).not.toHaveBeenCalled();
+  });
+
   it.each(['imported', 'lazy'])('warns once for each place in the code, if the module is %s', async (kind) => {
     const warn = jest.fn();
     const imports = [

@@ -4,7 +4,7 @@ import { Get, Logger } from '@nestjs/common';
 import { Cron } from '@nestjs/schedule';
 import { WithLock } from 'nestjs-fenced-lock';
 import { withLocks } from 'nestjs-fenced-lock/testing';
-import { defer, lastValueFrom, of } from 'rxjs';
+import { defer, lastValueFrom, of, Subject } from 'rxjs';
 import { DUE, jobClass, passUntil, setUpApplications, UTC } from '../../support/locks/job-application.js';
 import { manualLocks } from '../../support/locks/manual-locks.js';
 
@@ -44,7 +44,13 @@ describe('A callback of withLock that returns work for later', () => {
   it('is silent for similar results, and runs none of their getters', async () => {
     const { locks, warnings } = manualLocks();
     const get = jest.fn();
-    const results = [Readable.from([]), [1].values(), { subscribe() {} }, Object.defineProperty({}, 'lift', { get })];
+    const results = [
+      new Subject(),
+      Readable.from([]),
+      [1].values(),
+      { subscribe() {} },
+      Object.defineProperty({}, 'lift', { get }),
+    ];
     for (const result of results) await locks.withLock('export', () => result);
     expect(warnings).toEqual([]);
     expect(get).not.toHaveBeenCalled();

@@ -2,6 +2,7 @@ import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals
 import { Processor, WorkerHost } from '@nestjs/bullmq';
 import { Test } from '@nestjs/testing';
 import { DistributedLockModule, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
+import { withLocks } from 'nestjs-fenced-lock/testing';
 import type { QueueJob } from '../../../lib/nest/calls/postponed-job.js';
 import { PostponedJobs } from '../../../lib/nest/calls/postponed-jobs.js';
 
@@ -61,6 +62,18 @@ describe('Postponed jobs', () => {
     const isLocked = jest.spyOn(locks, 'isLocked').mockResolvedValue(true);
     await jest.advanceTimersByTimeAsync(10_000);
     expect(isLocked).toHaveBeenCalledTimes(23);
+  });
+
+  it('run with a mock of the manager that passes no lock', async () => {
+    @Processor('mails')
+    class Mails extends WorkerHost {
+      @WithLock('key', { onBusy: 'postpone', minHold: 1 })
+      async process(): Promise<string> {
+        return 'sent';
+      }
+    }
+    const manager: any = { withLock: (_key: string, _options: object, work: () => unknown) => work() };
+    expect(await withLocks(new Mails(), manager).process()).toBe('sent');
   });
 
   it('are promoted when the minHold of a job of this process ends, without a look at the store', async () => {

@@ -256,6 +256,14 @@ describe('A service with `once` that settles a message', () => {
     expect(channel.outcomes).toEqual(['acknowledged']);
   });
 
+  it('sends each `ack` for all open messages', async () => {
+    const { channel, flush } = await bufferMessage();
+    const all = { fields: { deliveryTag: 0 } };
+    await flush(all, { once: 'first batch' });
+    await flush(all, { once: 'second batch' });
+    expect(channel.outcomes).toEqual(['acknowledged', 'acknowledged']);
+  });
+
   it('gets the error of a closed channel that has taken the message back', async () => {
     const { channel, message, flush } = await bufferMessage();
     channel.disconnect();
