@@ -2,7 +2,9 @@ import { toPrintable } from './printable.js';
 
 const LONGEST_SHOWN = 80;
 const SERVER_URL = /\b(?!file:)[a-z][a-z\d+]{0,19}:\/\/\S+/gi;
-const PASSWORD_TO_END_OF_LINE = /((?:password|passwd|pwd)\s*=).*/gi;
+const PASSWORD_TO_END_OF_LINE = /((?:password|passwd|pwd)(?:\s*=|":)).*/gi;
+/** As in `user:secret@host`. A path such as `file:///app/@nestjs` is none. */
+const PASSWORD_BEFORE_HOST = /:[^\s"/\\]{1,200}@/g;
 const ERROR_FIELDS = ['code', 'message', 'error', 'err'];
 
 function shorten(text: string): string {
@@ -31,9 +33,13 @@ export function messageOf(error: unknown): string {
 /** Describes an error of the application with its stack. It keeps more text than `messageOf`, such as JSON and paths. */
 export function stackOf(error: unknown): string {
   const stack = isError(error) || lacksText(error) ? findError(error)?.stack : undefined;
-  const text = typeof stack === 'string' && stack !== '' ? stack : describeThrown(error);
+  return withoutPasswords(typeof stack === 'string' && stack !== '' ? stack : describeThrown(error));
+}
+
+function withoutPasswords(text: string): string {
   return text
     .replace(SERVER_URL, (url) => (/[@=]/.test(url) ? withoutCredentials(url) : url))
+    .replace(PASSWORD_BEFORE_HOST, ':…@')
     .replace(PASSWORD_TO_END_OF_LINE, '$1…');
 }
 
@@ -52,9 +58,11 @@ function isError(value: unknown): value is Error {
 function describeThrown(thrown: unknown): string {
   if (!lacksText(thrown)) return String(thrown);
   const inner = findError(thrown);
-  if (inner) return String(inner);
+  if (inner) return withoutPasswords(String(inner));
   const parts = ERROR_FIELDS.map((name) => thrown[name]).filter((value) => ['string', 'number'].includes(typeof value));
-  return parts.join(': ') || `an object with the fields { ${shorten(Object.keys(thrown).join(', '))} }`;
+  return (
+    withoutPasswords(parts.join(': ')) || `an object with the fields { ${shorten(Object.keys(thrown).join(', '))} }`
+  );
 }
 
 /** Whether `String()` would throw, or say nothing about the value. */

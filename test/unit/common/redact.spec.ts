@@ -26,6 +26,8 @@ it.each(['password', 'Password', 'PASSWD', 'Pwd'])('No part of the parameter %s 
 it.each<[string, unknown, string]>([
   ['a wrapped error', { err: new Error('closed'), url: { password: 'secret' } }, 'Error: closed'],
   ['a message', { code: 14, message: 'no amqp://shop:secret@broker', token: 'secret' }, '14: no amqp://broker'],
+  ['a parameter', { message: 'refused password=secret' }, 'refused password=…'],
+  ['JSON', { err: new Error('{"password":"secret"}') }, 'Error: {"password":…'],
   ['unknown fields', { user: 'shop', password: 'secret' }, 'an object with the fields { user, password }'],
   ['no prototype', Object.assign(Object.create(null), { message: 'closed' }), 'closed'],
   ['its own text', { toString: () => 'closed' }, 'closed'],
@@ -42,6 +44,7 @@ it('A stack keeps its frames, but not the credentials in its message', () => {
 
 it.each([
   ['{"code":"quota","help":"https://shop.test/?key=secret"}', '{"code":"quota","help":"https://shop.test'],
+  ['No route to shop:secret@db:5432', 'No route to shop:…@db:5432'],
   ['Cannot load file:///app/node_modules/@shop/tax.js', 'Cannot load file:///app/node_modules/@shop/tax.js'],
   ["Command failed: psql host=db password='top secret'", 'Command failed: psql host=db password=…'],
 ])('A stack keeps the reason in %s', (message, shown) => {
