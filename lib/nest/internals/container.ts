@@ -19,7 +19,16 @@ export function instancesOf(modules: Iterable<NestModule>): object[] {
 /** Returns what the providers supply, each once. Unlike `instancesOf`, this includes values and results of factories. */
 export function providedValues(modules: Iterable<NestModule>): unknown[] {
   const wrappers = [...modules].flatMap(({ providers }) => [...providers.values()]);
-  return [...new Set(wrappers.map(({ instance }) => instance))];
+  return [...new Set(wrappers.map(readInstance))];
+}
+
+function readInstance(wrapper: InstanceWrapper): unknown {
+  try {
+    return wrapper.instance;
+  } catch {
+    // In Nest 10.4, this getter overflows the stack for a provider that a lazy load has failed to create.
+    return undefined;
+  }
 }
 
 /** Returns the modules of the application. Undefined for a mock, as tools create it that mock all dependencies. */
