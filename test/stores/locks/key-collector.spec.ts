@@ -288,7 +288,10 @@ describe.each(PLACES)('A call that waits for several keys on %s', (place) => {
     await pod.next(({ isWaiting }) => isWaiting);
     const first = await locks.acquire(both[0], { wait: WAIT });
     await busy.release();
-    await eventually(async () => expect((await locks.inspect(both[0])).waiters).toBe(1));
+    // The pod gets the second key, and gives it back.
+    await eventually(async () =>
+      expect((await locks.inspect(both[1])).fencingToken).toBeGreaterThan(busy.fencingToken),
+    );
     await using _ = await locks.acquire(both[1], { wait: WAIT });
     await first.release();
     await eventually(async () => expect(await locks.isLocked(both[0])).toBe(true));
