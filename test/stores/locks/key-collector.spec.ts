@@ -283,18 +283,23 @@ describe.each(PLACES)('A call that waits for several keys on %s', (place) => {
   it('blocks a free key for no longer than the ttl if its process dies', async () => {
     const both = freshKeys('a', 'b') as [string, string];
     const locks = await manager();
-    const busy = await locks.acquire(both[1]);
+    let busy = await locks.acquire(both[1]);
     const { pod } = await busyPod({ loops: [both], holdMs: 0, ttlMs: 1500 });
     await pod.next(({ isWaiting }) => isWaiting);
-    const first = await locks.acquire(both[0], { wait: WAIT });
-    await busy.release();
-    // The pod gets the second key, and gives it back.
-    await eventually(async () =>
-      expect((await locks.inspect(both[1])).fencingToken).toBeGreaterThan(busy.fencingToken),
-    );
-    await using _ = await locks.acquire(both[1], { wait: WAIT });
-    await first.release();
-    await eventually(async () => expect(await locks.isLocked(both[0])).toBe(true));
+    // The pod must get the second key and give it back before it reserves the first one. On three nodes, an attempt with
+    // only a minority raises the token too, and then the pod needs another round.
+    const makePodReserve = async (): Promise<void> => {
+      const first = await locks.acquire(both[0], { wait: WAIT });
+      await busy.release();
+      await eventually(async () =>
+        expect((await locks.inspect(both[1])).fencingToken).toBeGreaterThan(busy.fencingToken),
+      );
+      busy = await locks.acquire(both[1], { wait: WAIT });
+      await first.release();
+      await eventually(async () => expect(await locks.isLocked(both[0])).toBe(true), { timeoutMs: 2000 });
+    };
+    await eventually(makePodReserve);
+    await using _ = busy;
     await pod.kill();
     expect(await (await locks.acquire(both[0], { wait: WAIT })).release()).toBe(true);
   });
