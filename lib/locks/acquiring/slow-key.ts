@@ -9,8 +9,7 @@ import type { FailedAttempt } from './acquirer.js';
  */
 export class SlowKey {
   #slowKey: string | undefined;
-  /** The key that the call was waiting for when its last reservation timed out. */
-  #suspect: string | undefined;
+  #hasTimedOut = false;
   #holder: { readonly key: string; readonly owner: string | undefined; readonly since: number } | undefined;
 
   constructor(private readonly longestReservationMs: number) {}
@@ -19,10 +18,10 @@ export class SlowKey {
     return key === this.#slowKey;
   }
 
-  /** A second timeout in a row at one key confirms that it is slow. */
+  /** From the second timeout on, the key that the call waits for counts as slow. Several keys can share the blame. */
   timedOut(busyKey: string): void {
-    this.#slowKey = busyKey === this.#suspect ? busyKey : undefined;
-    this.#suspect = busyKey;
+    this.#slowKey = this.#hasTimedOut ? busyKey : undefined;
+    this.#hasTimedOut = true;
   }
 
   /** PostgreSQL names no owner in a refusal, so only its notifications show that a key has another holder. */
@@ -30,10 +29,10 @@ export class SlowKey {
     this.#holder = undefined;
   }
 
-  /** After the first timeout, a holder that outlasts each possible reservation confirms it too. That saves a turn. */
+  /** A holder that outlasts each possible reservation is proof enough. Reserving other keys would only block them. */
   refused({ busyKey: key, owner }: FailedAttempt, now: number): void {
     const holder = this.#holder;
     if (holder?.key !== key || holder.owner !== owner) this.#holder = { key, owner, since: now };
-    else if (key === this.#suspect && now - holder.since > this.longestReservationMs) this.#slowKey = key;
+    else if (now - holder.since > this.longestReservationMs) this.#slowKey = key;
   }
 }

@@ -49,6 +49,15 @@ describe('A waiting list of keys', () => {
     { store: 'names the holder', wrap: undefined },
     { store: 'names no holder', wrap: withoutOwners },
   ])('on a store that $store', ({ wrap }) => {
+    it('keeps a key that one holder has had for long, instead of blocking the others', async () => {
+      const { runtime, take, swap, start, taken } = setUp(wrap);
+      await take('b');
+      await start(['a', 'b']);
+      await runtime.advance(3000);
+      await swap('a', 'b');
+      expect(await taken()).toEqual(['a', 'b']);
+    });
+
     it.each([
       { holders: 1, timeouts: 1 },
       { holders: 30, timeouts: 2 },
@@ -73,6 +82,22 @@ describe('A waiting list of keys', () => {
       }
       expect(await taken()).toEqual(['a', 'b']);
     });
+  });
+
+  it('keeps a key out of order after two timeouts, also at different keys', async () => {
+    const { runtime, take, swap, start, taken } = setUp();
+    // The longest reservation ends within this time, and the list doesn't see one holder for longer.
+    const timeOut = () => runtime.advance(1800);
+    await take('c');
+    await start(['a', 'b', 'c']);
+    await swap('b', 'c');
+    await timeOut();
+    await swap('a', 'b');
+    await swap('c', 'a');
+    expect(await taken()).toEqual(['a', 'b', 'c']);
+    await timeOut();
+    await swap('a', 'c');
+    expect(await taken()).toEqual(['a', 'c']);
   });
 
   it('comes before an earlier list that has reserved nothing', async () => {
