@@ -1,8 +1,9 @@
 import { toPrintable } from './printable.js';
 
 const LONGEST_SHOWN = 80;
-const SERVER_URL = /\b(?!file:)[a-z][a-z\d+]{0,19}:\/\/\S+/gi;
+const SERVER_URL = /\b(?!file:|webpack:)[a-z][a-z\d+]{0,19}:\/\/\S+/gi;
 const PASSWORD_TO_END_OF_LINE = /((?:password|passwd|pwd)(?:\s*=|":)).*/gi;
+const LABELED_SECRET = /((?:password|secret): *|(?:secret|token)(?:=|": *")|Bearer )\S+/gi;
 /** As in `user:secret@host`. A path such as `file:///app/@nestjs` is none. */
 const PASSWORD_BEFORE_HOST = /:[^\s"/\\]{1,200}@/g;
 const ERROR_FIELDS = ['code', 'message', 'error', 'err'];
@@ -40,7 +41,8 @@ function withoutPasswords(text: string): string {
   return text
     .replace(SERVER_URL, (url) => (/[@=]/.test(url) ? withoutCredentials(url) : url))
     .replace(PASSWORD_BEFORE_HOST, ':…@')
-    .replace(PASSWORD_TO_END_OF_LINE, '$1…');
+    .replace(PASSWORD_TO_END_OF_LINE, '$1…')
+    .replace(LABELED_SECRET, '$1…');
 }
 
 /** Some clients reject with an object around their error, such as `{ err, url }` for RabbitMQ. */
