@@ -95,11 +95,12 @@ export class WorkWarnings {
     const harm = lock.hasOnce
       ? 'If its work is saved in that transaction, it counts as done even after a rollback.'
       : 'If the lock protects data of that transaction, the next holder can read old data, and an update is lost.';
+    const onceAdvice = lock.hasOnce ? ', and its `once` must move to the outer lock' : '';
     this.#openTransaction.warn(
       call?.method ?? sourceOf(work),
       `${call?.name ?? 'A callback of withLock()'} has ended inside of an open transaction, so its lock ${quote(lock.key)} is released before the commit. ${harm} ` +
         'Take all locks first, and then begin the transaction: move the lock to the code that begins the outermost transaction, with @WithLock above @Transactional(). ' +
-        'An inner lock on the same key needs `reentrant: true`. If the locked work is saved outside of that transaction, nothing is lost. ' +
+        `An inner lock on the same key needs \`reentrant: true\`${onceAdvice}. If the locked work is saved outside of that transaction, nothing is lost. ` +
         'For an interceptor, see docs/with-lock.md#commit-under-the-lock.',
     );
   }

@@ -58,7 +58,20 @@ describe('A method that gets an open transaction', () => {
   it('warns of its completion marker, despite a claim and `minHold`', async () => {
     const { wallets, warnings, tx } = start({ once: 'deposit', minHold: 5 });
     await wallets.add((lock) => claimFence(tx, lock), tx);
-    expect(warnings).toEqual([expect.stringContaining('counts as done even after a rollback')]);
+    expect(warnings).toEqual([
+      expect.stringMatching(/counts as done even after a rollback.*`once` must move to the outer lock/),
+    ]);
+  });
+
+  it('repeats its work only after a rollback, once the outer lock has `once`', async () => {
+    const { wallets, locks, warnings, tx } = start({ reentrant: true });
+    const [work, commit] = [jest.fn(), jest.fn().mockImplementationOnce(() => Promise.reject(new Error('rollback')))];
+    const deposit = () => locks.withLock('wallet', { once: 'deposit' }, () => wallets.add(work, tx).then(commit));
+    await expect(deposit()).rejects.toThrow('rollback');
+    await deposit();
+    await deposit();
+    expect(work).toHaveBeenCalledTimes(2);
+    expect(warnings).toEqual([]);
   });
 
   it('warns if it claims only another lock', async () => {
