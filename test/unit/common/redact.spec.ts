@@ -31,7 +31,7 @@ it.each<[string, unknown, string]>([
   ['a label', { err: new Error('password: secret is wrong') }, 'Error: password: … is wrong'],
   ['a token', { message: 'access_token=secret has expired' }, 'access_token=… has expired'],
   ['a token in JSON', { message: '{"fencingToken":7,"token":"secret"}' }, '{"fencingToken":7,"token":"…'],
-  ['a header', { code: 401, message: 'Authorization: Bearer secret' }, '401: Authorization: Bearer …'],
+  ['a header', { code: 401, message: 'Authorization: Bearer a-secret-that-is-long' }, '401: Authorization: Bearer …'],
   ['unknown fields', { user: 'shop', password: 'secret' }, 'an object with the fields { user, password }'],
   ['no prototype', Object.assign(Object.create(null), { message: 'closed' }), 'closed'],
   ['its own text', { toString: () => 'closed' }, 'closed'],
@@ -51,6 +51,7 @@ it.each([
   ['No route to shop:secret@db:5432', 'No route to shop:…@db:5432'],
   ['Cannot load file:///app/node_modules/@shop/tax.js', 'Cannot load file:///app/node_modules/@shop/tax.js'],
   ['In webpack://app/node_modules/@shop/tax.js', 'In webpack://app/node_modules/@shop/tax.js'],
+  ['Missing Bearer token in secret: shop', 'Missing Bearer token in secret: shop'],
   ["Command failed: psql host=db password='top secret'", 'Command failed: psql host=db password=…'],
 ])('A stack keeps the reason in %s', (message, shown) => {
   expect(stackOf(new Error(message)).split('\n')[0]).toBe(`Error: ${shown}`);
