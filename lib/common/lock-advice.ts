@@ -31,7 +31,12 @@ const SHARE_LOCK =
   `Calls that share a lock don't exclude each other, so they must not run in parallel: ${AVOID_PARALLEL_REENTRY}. ` +
   'The outer call must take all keys of this one, and exclusively unless both have the same `mode` or `slots`.';
 const USE_OTHER_KEY = "A call with `once` can't share a lock, so give the outer call another key.";
+/** With another key, the completion marker would outlast a rollback of the outer transaction. */
+const MOVE_ONCE =
+  "A call with `once` can't share a lock. If the outer call commits this work, and does no other, move `once` there, and pass `reentrant: true` to this call. " +
+  'Otherwise, give the outer call another key.';
 
 export function adviseOnReentry({ isLeader = false, hasOnce = false } = {}): string {
-  return `${isLeader ? LEADER_KEEPS_KEY : WAIT_FOR_HOLDER} ${hasOnce ? USE_OTHER_KEY : SHARE_LOCK}`;
+  if (isLeader) return `${LEADER_KEEPS_KEY} ${hasOnce ? USE_OTHER_KEY : SHARE_LOCK}`;
+  return `${WAIT_FOR_HOLDER} ${hasOnce ? MOVE_ONCE : SHARE_LOCK}`;
 }

@@ -22,8 +22,10 @@ describe('The advice of an error works for', () => {
   it('a call with `once` whose key the caller holds', async () => {
     const { locks } = manualLocks();
     const nest = (key: string) => locks.withLock(key, () => locks.withLock('a', { once: 'work' }, done));
-    await expect(nest('a')).rejects.toThrow(/give the outer call another key\.$/);
+    await expect(nest('a')).rejects.toThrow(/move `once` there.*give the outer call another key\.$/);
     expect(await nest('b')).toBe('done');
+    const share = () => locks.withLock('c', { reentrant: true }, done);
+    expect(await locks.withLock('c', { once: 'work' }, share)).toBe('done');
   });
 
   it('a leader that asks for its own key', async () => {
