@@ -3,8 +3,8 @@ import { toPrintable } from './printable.js';
 const LONGEST_SHOWN = 80;
 const SERVER_URL = /\b(?!file:|webpack:)[a-z][a-z\d+]{0,19}:\/\/\S+/gi;
 const PASSWORD_TO_END_OF_LINE = /((?:password|passwd|pwd)(?:\s*=|":)).*/gi;
-/** Texts such as `Missing Bearer token` and `Can't read secret: ENOENT` have none. */
-const LABELED_SECRET = /(password: *|(?:secret|token)(?:=|": *")|Bearer (?=\S{16}))\S+/gi;
+/** A short word after `Bearer` is no token, as in `Missing Bearer token`. */
+const LABELED_SECRET = /((?:password|secret): *|(?:secret|token)(?:=|": *")|Bearer (?=\S{16}))\S+/gi;
 /** As in `user:secret@host`. A path such as `file:///app/@nestjs` is none. */
 const PASSWORD_BEFORE_HOST = /:[^\s"/\\]{1,200}@/g;
 const ERROR_FIELDS = ['code', 'message', 'error', 'err'];

@@ -51,7 +51,8 @@ it.each([
   ['No route to shop:secret@db:5432', 'No route to shop:…@db:5432'],
   ['Cannot load file:///app/node_modules/@shop/tax.js', 'Cannot load file:///app/node_modules/@shop/tax.js'],
   ['In webpack://app/node_modules/@shop/tax.js', 'In webpack://app/node_modules/@shop/tax.js'],
-  ['Missing Bearer token in secret: shop', 'Missing Bearer token in secret: shop'],
+  ['Missing Bearer token', 'Missing Bearer token'],
+  ["Refused { clientSecret: 'abc' }", 'Refused { clientSecret: … }'],
   ["Command failed: psql host=db password='top secret'", 'Command failed: psql host=db password=…'],
 ])('A stack keeps the reason in %s', (message, shown) => {
   expect(stackOf(new Error(message)).split('\n')[0]).toBe(`Error: ${shown}`);
