@@ -33,8 +33,8 @@ const SHARE_LOCK =
 const USE_OTHER_KEY = "A call with `once` can't share a lock, so give the outer call another key.";
 /** With another key, the completion marker would outlast a rollback of the outer transaction. */
 const MOVE_ONCE =
-  "A call with `once` can't share a lock. If the outer call commits this work, and does no other, move `once` there, and pass `reentrant: true` to this call. " +
-  'Otherwise, give the outer call another key.';
+  "A call with `once` can't share a lock. If the outer call is its only caller, and does only this work, move `once` there, and pass `reentrant: true` to this call. " +
+  'Otherwise, make this call outside of any open transaction, and give the outer call another key.';
 
 export function adviseOnReentry({ isLeader = false, hasOnce = false } = {}): string {
   if (isLeader) return `${LEADER_KEEPS_KEY} ${hasOnce ? USE_OTHER_KEY : SHARE_LOCK}`;
