@@ -208,7 +208,8 @@ describe('A role that can only connect to the database of the locks', () => {
     const taken = 'select pg_advisory_lock($1::bigint), pg_backend_pid() as pid';
     const { rows } = await mallory.query(taken, [lockId('free').lock]);
     expect(await holder.acquire('free', 'o', TTL_MS)).toEqual({ acquired: false });
-    const impatient = await connectPostgres({ connection: urlOf('locks'), timeout: '500ms' });
+    // The call waits for the holder until `timeout`. A shorter one than the default would also cut off a slow statement.
+    const impatient = await connectPostgres({ connection: urlOf('locks') });
     ends.push(() => impatient.close());
     await expect(impatient.forceRelease('free')).rejects.toThrow(`session ${rows[0].pid} of role mallory`);
   });
