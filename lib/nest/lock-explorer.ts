@@ -5,6 +5,7 @@ import { parallelOption } from '../common/lock-key.js';
 import type { Capabilities } from '../stores/capabilities.js';
 import { logger } from './calls/logger.js';
 import { observeRequests } from './calls/requested-call.js';
+import { warnOfReturnedRouter } from './calls/returned-handlers.js';
 import { importOf, lockManagerToken } from './decorators/inject-lock-manager.decorator.js';
 import { electionOf } from './decorators/leader-election.decorator.js';
 import { argumentConflict, FENCING_TOKEN, lockParameters } from './decorators/lock-parameter.decorators.js';
@@ -13,13 +14,15 @@ import {
   isBullHandler,
   isEventsHandler,
   isRouteHandler,
+  isScheduled,
   receivesAllMessageArguments,
+  withOwnMetadata,
 } from './internals/handler-metadata.js';
-import { hasListenerDecorator, isListener, letsErrorsEscape } from './internals/listeners.js';
+import { isListener, letsErrorsEscape } from './internals/listeners.js';
 import { isQueueProcessor } from './internals/queue-workers.js';
-import { removeInheritedResponse } from './internals/response-argument.js';
+import { addRouteArguments, type ArgumentFactory } from './internals/route-arguments.js';
 import { checkMessageHandler } from './internals/startup-check.js';
-import { decoratedMethod, describeMethod, lockedMethods, type LockedMethod } from './locked-method.js';
+import { decoratedMethod, describeMethod, lockedMethods, type LockedMethod, type MethodName } from './locked-method.js';
 import { explainHiddenManager } from './manager-injection.js';
 import { roleOf } from './method-role.js';
 
@@ -33,17 +36,27 @@ const checkedClasses = new WeakSet<object>();
 export function prepareHandlers(modules: Iterable<NestModule>): void {
   for (const module of modules) {
     for (const method of allMethodsOf([module])) if (roleOf(method).isScheduled) observeRequests(method);
-    for (const { metatype } of module.controllers.values() as Iterable<InstanceWrapper>) {
-      const controller = metatype as Type;
-      const prototypes = prototypeChain(controller.prototype as object);
-      for (const name of new Set(prototypes.flatMap((prototype) => [...lockedMethods(prototype).keys()]))) {
-        const owner = prototypes.find((prototype) => Object.hasOwn(prototype, name))!;
-        const locked = lockedMethods(owner).get(name);
-        if (locked) locked.responseArgument.addTo(controller, name, decoratedMethod(owner, name));
-        else removeInheritedResponse(controller, name);
-      }
-    }
+    for (const { metatype } of module.controllers.values() as Iterable<InstanceWrapper>)
+      prepareRoutes(metatype as Type);
   }
+}
+
+function prepareRoutes(controller: Type): void {
+  const methods = lockedMethodsOf(controller.prototype as object);
+  if (methods.length === 0) return;
+  const added = new Map<MethodName, ArgumentFactory>();
+  for (const method of methods) {
+    const { prototype, name, wrapper } = method;
+    const handler = decoratedMethod(prototype, name);
+    if (isOverridden(controller.prototype as object, method)) continue;
+    warnOfReturnedRouter(method);
+    if (!isRouteHandler(handler)) continue;
+    const factory = method.responseArgument.locate(controller, name);
+    // An aspect above the lock only inherits the route. If it caches by its arguments, it would miss with an added one.
+    const isBelowAspect = handler !== wrapper && !isRouteHandler(withOwnMetadata(handler));
+    if (factory && !isBelowAspect) added.set(name, factory);
+  }
+  addRouteArguments(controller, added);
 }
 
 /**
@@ -100,7 +113,8 @@ function checkClass(classPrototype: object | null | undefined): void {
           const remedy = `with ${option}, parallel holders would refuse each other's writes, so there is no token; remove one of them.`;
           throw new LockOptionsError(`place of ${FENCING_TOKEN} in`, method, remedy);
         }
-        const handler = decoratedMethod(prototype, name);
+        // A handler that only inherits its pattern gets this error at its calls, so that its application keeps starting.
+        const handler = withOwnMetadata(decoratedMethod(prototype, name));
         if (parameter.index === 0 && receivesAllMessageArguments(handler, prototype.constructor, name)) {
           throw argumentConflict(method, parameter);
         }
@@ -108,36 +122,17 @@ function checkClass(classPrototype: object | null | undefined): void {
     }
     for (const locked of declaredLockedMethods(prototype)) {
       checkMessageHandler(decoratedMethod(prototype, locked.name));
-      const { kind, schedule, isScheduled } = roleOf(locked);
-      const { oncePerTick = kind === 'cron', onBusy, workNameOf } = locked;
-      if (onBusy === 'rerun' && (!oncePerTick || workNameOf)) {
-        throw misuse(locked, "`onBusy: 'rerun'` works only with @Cron, and without `once` and `oncePerTick: false`.");
-      }
+      const { conflict } = roleOf(locked);
+      if (conflict && !conflict.isTolerated) throw misuse(locked, conflict.remedy);
+      if (conflict) logger.warn(describeToleratedConflict(locked, conflict.remedy));
       if (
-        onBusy === 'postpone' &&
+        locked.onBusy === 'postpone' &&
         (locked.name !== 'process' || !isQueueProcessor(Object.create(classPrototype) as object))
       ) {
         const remedy =
           "`onBusy: 'postpone'` works only on the method `process` of a class with `@Processor` of @nestjs/bullmq; move the lock there, or use `wait`.";
         throw misuse(locked, remedy);
       }
-      const isRepeatable = kind === 'cron' ? typeof schedule === 'string' : kind === 'called' && !workNameOf;
-      if (locked.catchUp !== undefined && !isRepeatable) {
-        throw misuse(
-          locked,
-          '`catchUp` needs @Cron with an expression on the same method, or `oncePerTick: true` on a method that a cron job calls. It works neither with `once` nor with `oncePerTick: false`.',
-        );
-      }
-      const option = parallelOption(locked.options);
-      if (option !== undefined && (isScheduled || oncePerTick)) {
-        const remedy = `a scheduled job has one holder; move the work that needs ${option} to a method that it calls.`;
-        throw misuse(locked, remedy);
-      }
-      const isUnread = isScheduled || hasListenerDecorator(decoratedMethod(prototype, locked.name));
-      if (!locked.returnsObservable || !isUnread) continue;
-      const remedy =
-        'Nest never subscribes to the Observable of a scheduled method or an event listener, so it would not run; return a promise.';
-      throw misuse(locked, remedy);
     }
   }
   checkedClasses.add(classPrototype);
@@ -156,11 +151,12 @@ export function warnOfUnreadObservables(modules: Iterable<NestModule>, manager: 
   }
 }
 
-function isResultIgnored(type: Type, { prototype, name }: LockedMethod): boolean {
+function isResultIgnored(type: Type, method: LockedMethod): boolean {
+  const { prototype, name } = method;
   const handler = decoratedMethod(prototype, name);
   const instance = Object.create(type.prototype as object) as object;
   // A method that overrides this one may subscribe.
-  if (Reflect.get(instance, name) !== handler) return false;
+  if (isOverridden(type.prototype as object, method)) return false;
   if (name === 'process' && isQueueProcessor(instance)) return true;
   if (name === 'handle' && isEventsHandler(type)) return true;
   return isBullHandler(handler) || isListener(handler, instance, name);
@@ -270,11 +266,14 @@ function classesOf(modules: Iterable<NestModule>): Set<Type> {
 
 /** Returns the scheduled methods with a lock of this manager, including inherited ones that are not overridden. */
 function scheduledMethods(classPrototype: object, manager: string | undefined): LockedMethod[] {
-  return lockedMethodsOf(classPrototype).filter((locked) => {
-    const method = decoratedMethod(locked.prototype, locked.name);
-    const isOverridden = (classPrototype as Record<string | symbol, unknown>)[locked.name] !== method;
-    return locked.manager === manager && !isOverridden && roleOf(locked).isScheduled;
-  });
+  return lockedMethodsOf(classPrototype).filter(
+    (locked) => locked.manager === manager && !isOverridden(classPrototype, locked) && roleOf(locked).isScheduled,
+  );
+}
+
+/** This doesn't read the method, because a decorator can have replaced it by a getter that changes its object. */
+function isOverridden(classPrototype: object, { prototype, name }: LockedMethod): boolean {
+  return prototypeChain(classPrototype).find((each) => Object.hasOwn(each, name)) !== prototype;
 }
 
 function declaredLockedMethods(prototype: object): LockedMethod[] {
@@ -294,4 +293,11 @@ function prototypeChain(classPrototype: object | null | undefined): object[] {
 
 function misuse({ prototype, name }: LockedMethod, remedy: string): LockOptionsError {
   return new LockOptionsError('use of @WithLock on', describeMethod(prototype, name), remedy);
+}
+
+function describeToleratedConflict({ prototype, name }: LockedMethod, remedy: string): string {
+  const effect = isScheduled(decoratedMethod(prototype, name))
+    ? ' Until then, it is not treated as a scheduled job.'
+    : '';
+  return `Check @WithLock on ${describeMethod(prototype, name)}: ${remedy}${effect}`;
 }

@@ -37,9 +37,15 @@ export function lockedMethods(prototype: object): ReadonlyMap<MethodName, Locked
   return (Reflect.getOwnMetadata(LOCKED_METHODS, prototype) as Map<MethodName, LockedMethod> | undefined) ?? new Map();
 }
 
-/** Returns the method with all its decorators, which may have replaced it. Nest reads metadata from this function. */
+const WITHOUT_METADATA = Object.freeze({});
+
+/**
+ * Returns the method with all its decorators, which may have replaced it. Nest reads metadata from this function, and
+ * ignores a method that has become a getter or another value.
+ */
 export function decoratedMethod(prototype: object, name: MethodName): object {
-  return Object.getOwnPropertyDescriptor(prototype, name)?.value as object;
+  const method: unknown = Object.getOwnPropertyDescriptor(prototype, name)?.value;
+  return typeof method === 'function' ? method : WITHOUT_METADATA;
 }
 
 /** Returns `BillingService.bill`, for messages. */

@@ -1,3 +1,4 @@
+import { parallelOption } from '../common/lock-key.js';
 import { JOB_KINDS, type JobKind } from '../jobs/job-kind.js';
 import { lockParameters, type LockParameter } from './decorators/lock-parameter.decorators.js';
 import {
@@ -6,7 +7,9 @@ import {
   isBackgroundHandler,
   isScheduled,
   schedulerNameOf,
+  withOwnMetadata,
 } from './internals/handler-metadata.js';
+import { hasListenerDecorator } from './internals/listeners.js';
 import { decoratedMethod, type LockedMethod } from './locked-method.js';
 
 /** What the other decorators of a `@WithLock` method make of it. */
@@ -28,6 +31,14 @@ export interface MethodRole {
   readonly isWrapped: boolean;
   /** Its parameters with `@FencingToken()` and the like, if it has any. */
   readonly lockParameters: readonly LockParameter[] | undefined;
+  /** Set if `@WithLock` doesn't fit the other decorators. */
+  readonly conflict: Conflict | undefined;
+}
+
+interface Conflict {
+  readonly remedy: string;
+  /** Whether the method has a role without the metadata that it inherits, and so needn't stop the start. */
+  readonly isTolerated: boolean;
 }
 
 const roles = new WeakMap<LockedMethod, MethodRole>();
@@ -43,18 +54,29 @@ export function roleOf(method: LockedMethod): MethodRole {
 
 function findRole(method: LockedMethod): MethodRole {
   const handler = decoratedMethod(method.prototype, method.name);
+  const role = readRole(method, handler);
+  if (!role.conflict) return role;
+  // Up to 0.9.3, inherited metadata was ignored, so such an application starts, and must keep starting.
+  const ownRole = readRole(method, withOwnMetadata(handler));
+  return ownRole.conflict ? role : { ...ownRole, conflict: { ...role.conflict, isTolerated: true } };
+}
+
+function readRole(method: LockedMethod, handler: object): MethodRole {
   const [cron, intervalMs] = [cronOptionsOf(handler), intervalOf(handler)];
   const kind = intervalMs === undefined ? kindOf(method, cron !== undefined) : 'interval';
+  const schedule = cron?.cronTime ?? intervalMs;
+  const remedy = findConflict(method, handler, kind, schedule);
   return {
     kind,
     isCalledByLoop: kind !== undefined && JOB_KINDS[kind].isLoop,
-    schedule: cron?.cronTime ?? intervalMs,
+    schedule,
     givenName: schedulerNameOf(handler),
     hasOwnZone: (cron?.timeZone ?? cron?.utcOffset) !== undefined,
     isScheduled: isScheduled(handler),
     isBackground: isBackgroundHandler(handler),
-    isWrapped: handler !== method.wrapper,
+    isWrapped: decoratedMethod(method.prototype, method.name) !== method.wrapper,
     lockParameters: lockParameters(method.prototype).get(method.name),
+    conflict: remedy === undefined ? undefined : { remedy, isTolerated: false },
   };
 }
 
@@ -62,4 +84,29 @@ function kindOf({ workNameOf, oncePerTick }: LockedMethod, hasCron: boolean): Jo
   if (!hasCron) return oncePerTick ? 'called' : undefined;
   if (workNameOf) return 'once';
   return oncePerTick === false ? 'each' : 'cron';
+}
+
+/** Returns what is wrong, and how to correct it. */
+function findConflict(
+  method: LockedMethod,
+  handler: object,
+  kind: JobKind | undefined,
+  schedule: MethodRole['schedule'],
+): string | undefined {
+  const { oncePerTick = kind === 'cron', onBusy, workNameOf } = method;
+  if (onBusy === 'rerun' && (!oncePerTick || workNameOf)) {
+    return "`onBusy: 'rerun'` works only with @Cron, and without `once` and `oncePerTick: false`.";
+  }
+  const isRepeatable = kind === 'cron' ? typeof schedule === 'string' : kind === 'called' && !workNameOf;
+  if (method.catchUp !== undefined && !isRepeatable) {
+    return '`catchUp` needs @Cron with an expression on the same method, or `oncePerTick: true` on a method that a cron job calls. It works neither with `once` nor with `oncePerTick: false`.';
+  }
+  const option = parallelOption(method.options);
+  if (option !== undefined && (isScheduled(handler) || oncePerTick)) {
+    return `a scheduled job has one holder; move the work that needs ${option} to a method that it calls.`;
+  }
+  if (method.returnsObservable && (isScheduled(handler) || hasListenerDecorator(handler))) {
+    return 'Nest never subscribes to the Observable of a scheduled method or an event listener, so it would not run; return a promise.';
+  }
+  return undefined;
 }

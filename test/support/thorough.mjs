@@ -25,7 +25,16 @@ export function onlyIfThorough(cases) {
 }
 
 /** The files of test/integration/nest that depend most on the version of Nest. */
-export const VERSION_TESTS = ['module', 'early-modules', 'lazy-modules', 'http', 'schedule', 'catch-up', 'shutdown'];
+export const VERSION_TESTS = [
+  'module',
+  'early-modules',
+  'lazy-modules',
+  'http',
+  'event-stream-endings',
+  'schedule',
+  'catch-up',
+  'shutdown',
+];
 
 /** The files of test/integration/nest that depend most on how an instrument wraps instances. */
 export const INSTRUMENT_TESTS = ['providers', 'http', 'schedule'];

@@ -9,6 +9,7 @@ import { type HttpResponse } from './http-response.js';
 import { logger } from './logger.js';
 
 import type { MethodCall } from './method-call.js';
+import { warnOfReturnedHandler } from './returned-handlers.js';
 import { StreamedResult } from './streamed-result.js';
 
 /** Resolves with the result as soon as Nest can send it, but holds the lock until the response has been sent. */
@@ -22,6 +23,7 @@ export function callForRequest(call: MethodCall, response: HttpResponse): Promis
         const result = await (call.method.workNameOf
           ? response.watchHandler(call.args, () => invokeToEnd(call, lock))
           : call.invokeAsync(lock));
+        warnOfReturnedHandler(call, result);
         if (response.hasHandlerFailed(result)) leaveUndone(lock);
         if (!response.isStreamed(result)) return result;
         removeLimits ??= limitResponse(call, response, lock);
@@ -36,7 +38,8 @@ export function callForRequest(call: MethodCall, response: HttpResponse): Promis
       }
     };
     const onSkip = (): void => {
-      if (!isServerSentEvents(call.handler)) response.endSkipped();
+      if (isServerSentEvents(call.handler)) response.skipEvents();
+      else response.endSkipped();
     };
     call.withLock(handle, undefined, onSkip).then(resolve, reject);
   });
@@ -69,22 +72,26 @@ export function limitResponse(call: MethodCall, response: HttpResponse, lock: Lo
     return removeLossListener;
   }
   // Timers run outside of all requests, but the warning belongs to this one.
-  const startTimer = (): (() => void) => systemRuntime.timers.start(AsyncResource.bind(onTimeout), streamTimeoutMs);
-  const onTimeout = (): void => {
-    // The client isn't slow if the handler is still working.
-    if (!response.hasStarted) {
-      stopTimer = startTimer();
-      return;
-    }
+  const onTimeout = AsyncResource.bind((): void => {
     logger.warn(
       `The response of ${call.name} was not sent within ${formatDuration(streamTimeoutMs)}, so its connection was closed and its lock released. ` +
         'If clients need more time, raise `streamTimeout` of @WithLock.',
     );
     response.destroy();
+  });
+  // The client isn't slow while the handler works before or after its response.
+  let stopTimer: (() => void) | undefined;
+  const removeStartListener = response.onStart(() => {
+    stopTimer = systemRuntime.timers.start(onTimeout, streamTimeoutMs);
+  });
+  const removeTimeout = (): void => {
+    removeStartListener();
+    stopTimer?.();
   };
-  let stopTimer = startTimer();
+  const removeEndListener = response.onEnd(removeTimeout);
   return () => {
     removeLossListener();
-    stopTimer();
+    removeEndListener();
+    removeTimeout();
   };
 }

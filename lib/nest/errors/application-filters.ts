@@ -1,6 +1,6 @@
 import { Catch, type ArgumentsHost } from '@nestjs/common';
 import { LockBusyError, LockError, LockUnavailableError, originalOf } from '../../common/errors.js';
-import { toGraphQLResponse, toResponse, toSafeError } from './error-response.js';
+import { toGraphQLResponse, toHttpException, toResponse, toSafeError } from './error-response.js';
 import { prependFilter, type FilterEntry } from '../internals/exception-filters.js';
 import { LockExceptionFilter } from './lock-exception.filter.js';
 import { currentDelivery } from '../messages/delivery.js';
@@ -34,6 +34,7 @@ const UNREGISTERED: FilterEntry = {
   func: (exception, host) => unregisteredFilter.catch(exception as LockError | DelegatedError, host),
 };
 const GRAPHQL_HOST = { getType: () => 'graphql' } as ArgumentsHost;
+const EVENT_STREAM_HOST = { getType: () => 'sse' } as ArgumentsHost;
 
 /** Replaces a lock error that leaves a resolver, whether or not a filter has seen it. */
 export function toGraphQLError(error: unknown): unknown {
@@ -41,6 +42,13 @@ export function toGraphQLError(error: unknown): unknown {
   const isUnfiltered = originalOf(error) === error;
   if (isUnfiltered) unregisteredFilter.catch(new DelegatedError(error), GRAPHQL_HOST);
   return toGraphQLResponse(originalOf(error));
+}
+
+/** Logs a lock error that ends an open event stream, and replaces it by one that is safe to send. */
+export function toEventStreamError(error: unknown): unknown {
+  if (!(error instanceof LockError)) return error;
+  unregisteredFilter.catch(new DelegatedError(error), EVENT_STREAM_HOST);
+  return toHttpException(toResponse(originalOf(error)));
 }
 
 /** Returns a filter that chooses the filter for each lock error. */

@@ -1,25 +1,41 @@
 import { type Type } from '@nestjs/common';
 import type { ServerResponse } from 'node:http';
-import {
-  isRouteHandler,
-  receivesAllMessageArguments,
-  ROUTE_ARGS_METADATA,
-  RouteParamtypes,
-  type RouteArguments,
-  type RouteParamMetadata,
-} from './handler-metadata.js';
+import { ROUTE_ARGS_METADATA, RouteParamtypes, type RouteArguments } from './handler-metadata.js';
+import type { ArgumentFactory } from './route-arguments.js';
 
 import { HttpResponse } from '../calls/http-response.js';
 
 /** Nest stores here whether the handler declares `@Res({ passthrough: true })`. */
 const RESPONSE_PASSTHROUGH_METADATA = '__responsePassthrough__';
-/** Truthy, as Nest needs it, but different from the `true` of `@Res({ passthrough: true })`. */
-const ADDED_PASSTHROUGH = 'added by nestjs-fenced-lock';
-const addedParameters = new WeakSet<RouteParamMetadata>();
+
+/** Carries the response past the decorators above `@WithLock`, which may log or serialize their arguments. */
+class Placeholder {
+  /** Explains the argument in a log, and is still there after a decorator has copied its arguments. */
+  readonly addedByWithLock = true;
+  readonly #response: unknown;
+
+  constructor(response: unknown) {
+    this.#response = response;
+  }
+
+  /** Returns undefined for a copy. */
+  static responseOf(placeholder: object): unknown {
+    return #response in placeholder ? placeholder.#response : undefined;
+  }
+}
+
+/** The arguments of a call, without the placeholder. */
+export interface CallArguments {
+  readonly args: unknown[];
+  /** For the key and `once`. They lack those that a decorator has appended, which may differ in each call. */
+  readonly keyArgs: unknown[];
+  /** Undefined if the call doesn't come from an HTTP request. */
+  readonly response: HttpResponse | undefined;
+}
 
 /**
  * The argument of a route handler that contains the response. Nest passes it only to handlers that declare `@Res()`.
- * For others, this class adds the parameter to Nest's metadata, and removes the argument before the handler is called.
+ * Others get a placeholder as their last argument, because the async context doesn't survive each decorator.
  */
 export class ResponseArgument {
   #index: number | undefined;
@@ -27,34 +43,41 @@ export class ResponseArgument {
   #isAdded = false;
   #isSentByHandler = false;
 
-  /** Makes Nest pass the response to this handler. Must be called before Nest creates the routes. */
-  addTo(controller: Type, name: string | symbol, handler: object): void {
-    if (!isRouteHandler(handler)) return;
+  /** Reads the parameters of a route handler. Returns a function that creates its placeholder, if it has no `@Res()`. */
+  locate(controller: Type, name: string | symbol): ArgumentFactory | undefined {
     const { parameters, passthrough } = declaredParameters(controller, name);
-    // With an additional parameter, Nest would no longer pass all arguments of a message to the method.
-    if (parameters.length === 0 && receivesAllMessageArguments(handler, controller, name)) return;
     const ofKind = (kind: number) => parameters.find(([key]) => key.startsWith(`${kind}:`))?.[1];
     const declared = ofKind(RouteParamtypes.RESPONSE);
     this.#isSentByHandler = (declared ?? ofKind(RouteParamtypes.NEXT)) !== undefined && !passthrough;
     this.#nextIndex = ofKind(RouteParamtypes.NEXT)?.index;
     this.#isAdded = !declared;
     this.#index = declared?.index ?? Math.max(-1, ...parameters.map(([, { index }]) => index)) + 1;
-    if (declared) return;
-    const added = { index: this.#index, data: undefined, pipes: [] };
-    addedParameters.add(added);
-    const all = Object.fromEntries([...parameters, [`${RouteParamtypes.RESPONSE}:${this.#index}`, added]]);
-    // Without `passthrough`, Nest expects the handler to send the response.
-    setParameters(controller, name, all, this.#isSentByHandler ? passthrough : ADDED_PASSTHROUGH);
+    return declared ? undefined : (response) => new Placeholder(response);
   }
 
-  /** Returns undefined if the call doesn't come from an HTTP request. Removes the argument if it was added. */
-  takeFrom(args: unknown[]): HttpResponse | undefined {
-    if (this.#index === undefined) return undefined;
-    const argument = args[this.#index] as { readonly raw?: unknown } | undefined;
+  /** @param reserved the parameters that the lock fills */
+  takeFrom(args: unknown[], reserved: readonly { readonly index: number }[] | undefined): CallArguments {
+    if (this.#index === undefined) return { args, keyArgs: args, response: undefined };
+    // A decorator can have moved the placeholder.
+    let position = args.findIndex((argument) => argument instanceof Placeholder);
+    if (position < 0 && this.#isAdded && isCopiedPlaceholder(args[this.#index])) position = this.#index;
+    if (position < 0) {
+      return { args, keyArgs: args, response: this.#isAdded ? undefined : this.#toResponse(args[this.#index]) };
+    }
+    const keyArgs = args.slice(0, position);
+    const remaining = [...keyArgs];
+    for (const appended of args.slice(position + 1)) {
+      while (reserved?.some(({ index }) => index === remaining.length)) remaining.push(undefined);
+      remaining.push(appended);
+    }
+    return { args: remaining, keyArgs, response: this.#toResponse(Placeholder.responseOf(args[position] as object)) };
+  }
+
+  #toResponse(value: unknown): HttpResponse | undefined {
+    const argument = value as { readonly raw?: unknown } | undefined;
     // Fastify's response has the response of Node.js in `raw`.
     const response = (argument?.raw ?? argument) as ServerResponse | undefined;
     if (typeof response?.writableEnded !== 'boolean' || !response.req) return undefined;
-    if (this.#isAdded) args.length = this.#index;
     return new HttpResponse(response, argument?.raw ? argument : undefined, {
       isSentByHandler: this.#isSentByHandler,
       isKnownToHandler: !this.#isAdded,
@@ -63,11 +86,8 @@ export class ResponseArgument {
   }
 }
 
-/** Removes the parameter that `ResponseArgument` has added to a method, for an override without a lock. */
-export function removeInheritedResponse(controller: Type, name: string | symbol): void {
-  const { parameters, passthrough } = declaredParameters(controller, name);
-  // For Nest, an empty object means that there are decorated parameters.
-  setParameters(controller, name, parameters.length > 0 ? Object.fromEntries(parameters) : undefined, passthrough);
+function isCopiedPlaceholder(argument: unknown): boolean {
+  return (argument as Partial<Placeholder> | null | undefined)?.addedByWithLock === true;
 }
 
 /** Whether this file understands the metadata of a method that has `@Res({ passthrough: true })` and then `@Next()`. */
@@ -79,22 +99,8 @@ export function knowsResponseParameters(controller: Type, name: string): boolean
   );
 }
 
-/** Returns the parameters and the `passthrough` without those that `ResponseArgument` has added. */
 function declaredParameters(controller: Type, name: string | symbol) {
   const all = (Reflect.getMetadata(ROUTE_ARGS_METADATA, controller, name) ?? {}) as RouteArguments;
   const passthrough: unknown = Reflect.getMetadata(RESPONSE_PASSTHROUGH_METADATA, controller, name);
-  return {
-    parameters: Object.entries(all).filter(([, parameter]) => !addedParameters.has(parameter)),
-    passthrough: passthrough === ADDED_PASSTHROUGH ? undefined : passthrough,
-  };
-}
-
-function setParameters(
-  controller: Type,
-  name: string | symbol,
-  parameters: RouteArguments | undefined,
-  passthrough: unknown,
-): void {
-  Reflect.defineMetadata(ROUTE_ARGS_METADATA, parameters, controller, name);
-  Reflect.defineMetadata(RESPONSE_PASSTHROUGH_METADATA, passthrough, controller, name);
+  return { parameters: Object.entries(all), passthrough };
 }

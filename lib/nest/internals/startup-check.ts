@@ -1,6 +1,7 @@
 import { Body, Get, Headers, Next, Param, Query, Res, Sse } from '@nestjs/common';
 import { DiscoveryModule, ModuleRef, type ModulesContainer } from '@nestjs/core';
 import { canBindFactories, canRecognizeAliases, instancesOf, modulesOf, type NestModule } from './container.js';
+import { canPatchEventStreams } from './event-streams.js';
 import { canPrependFilter } from './exception-filters.js';
 import { canMapResolverErrors } from './graphql-resolvers.js';
 import {
@@ -19,6 +20,7 @@ import { isEventEmitterModule, LISTENER_METADATA } from './listeners.js';
 import { canFindMicroservices } from './microservices.js';
 import { isBullMqModule, PROCESSOR_METADATA } from './queue-workers.js';
 import { knowsResponseParameters } from './response-argument.js';
+import { canAddRouteArguments } from './route-arguments.js';
 import { isSchedulerModule } from './scheduler.js';
 import { canFindPromises } from './subscriptions.js';
 import { warnOfVersion } from './unsupported-version.js';
@@ -57,6 +59,16 @@ const REQUIREMENTS: readonly Requirement[] = [
     packageName: '@nestjs/core',
     effect: 'A refused message can stay unacknowledged, and a shutdown can drop the answer of a message handler.',
     isMet: canFindMicroservices,
+  },
+  {
+    packageName: '@nestjs/core',
+    effect: 'A locked route without `@Res()` fails if it returns a stream, and keeps waiting after a disconnect.',
+    isMet: canAddRouteArguments,
+  },
+  {
+    packageName: '@nestjs/core',
+    effect: 'An `@Sse()` route can send the key of a lock to its client, and fails if it is async and skipped.',
+    isMet: canPatchEventStreams,
   },
   {
     packageName: '@nestjs/graphql',

@@ -1,7 +1,8 @@
 import { Inject, Module, type FactoryProvider } from '@nestjs/common';
 import { HttpAdapterHost, LazyModuleLoader, ModulesContainer } from '@nestjs/core';
 import { runQueueJob } from '../calls/queue-jobs.js';
-import { toGraphQLError } from '../errors/application-filters.js';
+import { toEventStreamError, toGraphQLError } from '../errors/application-filters.js';
+import { patchEventStreams } from '../internals/event-streams.js';
 import { mapResolverErrors } from '../internals/graphql-resolvers.js';
 import { HOOK_ORDER_CHECK } from '../internals/hook-order-check.js';
 import { HookPhases } from '../internals/hook-phases.js';
@@ -50,6 +51,7 @@ export class LockHooksModule {
           readyModules.start(loader);
           checkInternals(modules);
           mapResolverErrors(modules, toGraphQLError);
+          patchEventStreams(toEventStreamError);
           if (hasListenerWhoseErrorsEscape(modules.values())) observeEmitters(modules);
           shutdown.setStartingUp(true);
           shutdown.watchRequests();

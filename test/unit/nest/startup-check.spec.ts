@@ -4,6 +4,8 @@ import { BullModule as BullMqModule } from '@nestjs/bullmq';
 import { Controller, Injectable, Logger, type DynamicModule, type ModuleMetadata } from '@nestjs/common';
 import { BaseExceptionFilterContext } from '@nestjs/core/exceptions/base-exception-filter-context.js';
 import { InstanceWrapper } from '@nestjs/core/injector/instance-wrapper.js';
+import { RouterExecutionContext } from '@nestjs/core/router/router-execution-context.js';
+import { RouterResponseController } from '@nestjs/core/router/router-response-controller.js';
 import { DiscoveryModule, ModulesContainer } from '@nestjs/core';
 import { EventEmitterModule } from '@nestjs/event-emitter';
 import { MessagePattern } from '@nestjs/microservices';
@@ -81,6 +83,8 @@ describe('The check of private members', () => {
 
   it.each([
     [InstanceWrapper.prototype, 'getStaticTransientInstances', /core is not supported\. .*`useFactory`/],
+    [RouterExecutionContext.prototype, 'getMetadata', /core is not supported\. A locked route without/],
+    [RouterResponseController.prototype, 'sse', /core is not supported\. An `@Sse\(\)` route/],
     [BaseExceptionFilterContext.prototype, 'createContext', /core is not supported\. A filter/],
     [BaseExceptionFilterContext.prototype, 'reflectCatchExceptions', /core is not supported\. A filter/],
   ])('says what does not work without a member of Nest (%#)', async (owner, member, warning) => {

@@ -1,5 +1,5 @@
 /** Compiled only: what a user may write, and what the compiler must refuse. */
-import { Module } from '@nestjs/common';
+import { applyDecorators, Module, SetMetadata } from '@nestjs/common';
 import {
   CurrentLock,
   DistributedLockModule,
@@ -10,6 +10,7 @@ import {
   WithLock,
   type Lock,
   type LockStore,
+  type WithLockDecorator,
 } from 'nestjs-fenced-lock';
 import { of, type Observable } from 'rxjs';
 
@@ -59,6 +60,18 @@ export class Jobs {
     return lock.fencingToken + result;
   }
 }
+
+export const Audited = (key: string) => applyDecorators(SetMetadata('audited', true), WithLock(key));
+export const PerUser = (): MethodDecorator => WithLock('user:{0}', { wait: '2s' });
+
+/** Wrappers that derive their types from the decorator. */
+export function Traced(key: string): ReturnType<typeof WithLock> {
+  return (target, name, descriptor) => WithLock(key)(target, name, descriptor);
+}
+export const Forwarded = (...args: Parameters<ReturnType<typeof WithLock>>): void => WithLock('a')(...args);
+declare const own: WithLockDecorator<any[]>;
+export const derived: ReturnType<typeof WithLock> = own;
+export const named: WithLockDecorator<[string]> = WithLock((id: string) => id);
 
 declare const store: LockStore;
 

@@ -1,0 +1,40 @@
+import { OncePerMethod } from '../../common/once-per-method.js';
+import { messageOf } from '../../common/redact.js';
+import type { HttpResponse } from './http-response.js';
+import { logger } from './logger.js';
+import type { MethodCall } from './method-call.js';
+
+/*
+ * A middleware or an interceptor can answer a request before its handler has the lock. If that answer reports no error,
+ * the client may expect the work to be done, and only the log can say that it wasn't.
+ */
+
+const droppedCalls = new OncePerMethod(logger);
+
+/** For a call that didn't get its lock, although its caller still waited for it. */
+export function reportDroppedCall(call: MethodCall, response: HttpResponse, error: unknown): void {
+  if (response.isAccepted) {
+    logger.error(`${call.instanceName} did not run, although its request was answered with 202. ${messageOf(error)}`);
+  } else {
+    warnIfAnswered(call, response, 'answer with 202 and set `wait`');
+  }
+}
+
+/** For an Observable whose caller has unsubscribed before it got its lock. That caller answers a moment later. */
+export function reportCancelledCall(call: MethodCall, response: HttpResponse): void {
+  response.onEnd(() => {
+    // An interceptor with `retry` calls the handler again.
+    if (!response.hasHandlerRun) warnIfAnswered(call, response, 'make it async, answer with 202 and set `wait`');
+  });
+}
+
+function warnIfAnswered(call: MethodCall, response: HttpResponse, advice: string): void {
+  const status = response.successStatus;
+  if (status === undefined || call.method.onBusy === 'skip') return;
+  droppedCalls.warn(
+    call.method,
+    `${call.instanceName} did not run, because its request was answered with the status ${status} before it got its lock. ` +
+      `If it must still run, ${advice}. Or put @WithLock with \`wait\` on an async method of a service, and call that from the route. ` +
+      "If it need not run, set `onBusy: 'skip'`.",
+  );
+}

@@ -1,0 +1,46 @@
+import { RouterResponseController } from '@nestjs/core/router/router-response-controller.js';
+import type { ServerResponse } from 'node:http';
+import { isPromise } from 'node:util/types';
+import { catchError, EMPTY, filter, isObservable, throwError } from 'rxjs';
+
+interface ResponseController {
+  /** @param result an Observable. Newer versions also pass a promise of one. */
+  sse?: (result: unknown, response: ServerResponse, ...further: unknown[]) => unknown;
+}
+
+const controller = RouterResponseController.prototype as unknown as ResponseController;
+const skippedResponses = new WeakSet<ServerResponse>();
+let isPatched = false;
+
+export function canPatchEventStreams(): boolean {
+  return typeof controller.sse === 'function';
+}
+
+/**
+ * Makes Nest send no event for the `undefined` of a skipped call. The method can't return an empty stream itself, because
+ * a decorator or an interceptor may replace `undefined` by its own events.
+ */
+export function markAsSkipped(response: ServerResponse): void {
+  skippedResponses.add(response);
+}
+
+/**
+ * Passes the error of each open event stream through `mapError`. No exception filter sees such an error, and older
+ * versions of Nest write its message into the stream.
+ */
+export function patchEventStreams(mapError: (error: unknown) => unknown): void {
+  const { sse } = controller;
+  if (isPatched || !sse) return;
+  isPatched = true;
+  controller.sse = function (result, response, ...further): unknown {
+    const prepare = (events: unknown): unknown => {
+      if (events === undefined && skippedResponses.has(response)) return EMPTY;
+      if (!isObservable(events)) return events;
+      return events.pipe(
+        filter((event) => event !== undefined || !skippedResponses.has(response)),
+        catchError((error: unknown) => throwError(() => (response.headersSent ? mapError(error) : error))),
+      );
+    };
+    return sse.call(this, isPromise(result) ? result.then(prepare) : prepare(result), response, ...further);
+  };
+}

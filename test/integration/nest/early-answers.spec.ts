@@ -1,0 +1,181 @@
+import { afterEach, describe, expect, it } from '@jest/globals';
+import { Get, Res, UseInterceptors, type NestInterceptor } from '@nestjs/common';
+import { WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
+import { get } from 'node:http';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { defer, from, map, Observable, of, race, retry, timeout } from 'rxjs';
+import { deferred } from './deferred.js';
+import { answerOf, closeApplications, decorate, startRoutes, until } from './route-application.js';
+
+afterEach(closeApplications);
+
+interface Setup {
+  readonly status: number;
+  readonly options?: WithLockDecoratorOptions;
+  readonly isObservable?: boolean;
+  /** A middleware answers before the route is called. Otherwise, an interceptor answers while the call waits. */
+  readonly isMiddleware?: boolean;
+  readonly interceptor?: NestInterceptor;
+}
+
+/** Starts a route whose key is busy until `holder` is released. */
+async function start({ status, options = { wait: '1m' }, isObservable, isMiddleware, interceptor }: Setup) {
+  const seen = { runs: 0, waiting: deferred() };
+  class Events {
+    receive(): unknown {
+      seen.runs++;
+      return isObservable ? of('ran') : Promise.resolve('ran');
+    }
+  }
+  const answering: NestInterceptor = {
+    intercept(context, next) {
+      const answer = (): void => void context.switchToHttp().getResponse().status(status);
+      return race(next.handle(), from(seen.waiting.promise).pipe(map(answer)));
+    },
+  };
+  decorate(Events, 'receive', [
+    Get(),
+    ...(isMiddleware ? [] : [UseInterceptors(interceptor ?? answering)]),
+    WithLock('events', options),
+    Reflect.metadata('design:returntype', isObservable ? Observable : Promise),
+  ]);
+  const application = await startRoutes(Events, {}, (app) => {
+    if (!isMiddleware) return;
+    app.use((_: unknown, response: any, next: () => void) => {
+      response.status(status).end();
+      next();
+    });
+  });
+  const { locks, logs } = application;
+  const holder = await locks.acquire('events');
+  locks.on('waiting', () => {
+    seen.waiting.resolve();
+    seen.waiting = deferred();
+  });
+  /** Resolves when each call that has kept waiting has had its turn. */
+  const freeKey = async (): Promise<void> => {
+    await holder.release();
+    await locks.withLock('events', { wait: '1m' }, async () => {});
+  };
+  return { ...application, seen, freeKey, linesOfRoute: () => logs.filter((line) => line.includes('Events.receive')) };
+}
+
+describe('A request that other code answers before it has its lock', () => {
+  it.each([false, true])('keeps waiting after a 202 (middleware: %s)', async (isMiddleware) => {
+    const { url, seen, freeKey, linesOfRoute } = await start({ status: 202, isMiddleware });
+    const waiting = seen.waiting.promise;
+    expect(await answerOf(url)).toBe('202');
+    await waiting;
+    await freeKey();
+    expect([seen.runs, linesOfRoute()]).toEqual([1, []]);
+  });
+
+  it.each(['20ms', 0])('is logged if it got 202, and its wait of %s is not enough', async (wait) => {
+    const { url, freeKey, linesOfRoute } = await start({ status: 202, isMiddleware: true, options: { wait } });
+    await answerOf(url);
+    await until(() => linesOfRoute().length > 0);
+    await freeKey();
+    expect(linesOfRoute()).toEqual([expect.stringMatching(/did not run, although .* 202\. .*"events"/)]);
+  });
+
+  it.each<Setup>([
+    { status: 200 },
+    { status: 303 },
+    { status: 200, isMiddleware: true },
+    { status: 202, isObservable: true },
+  ])('stops waiting, with one warning for the route: %j', async (setup) => {
+    const { url, seen, freeKey, linesOfRoute } = await start(setup);
+    for (let count = 0; count < 2; count++) expect(await answerOf(url)).toBe(String(setup.status));
+    await until(() => linesOfRoute().length > 0);
+    await freeKey();
+    expect([seen.runs, linesOfRoute()]).toEqual([0, [expect.stringContaining(`the status ${setup.status}`)]]);
+  });
+
+  it('still runs if its key is free', async () => {
+    const { url, seen, freeKey } = await start({ status: 200, isMiddleware: true });
+    await freeKey();
+    await answerOf(url);
+    await until(() => seen.runs > 0);
+    expect(seen.runs).toBe(1);
+  });
+
+  it.each<Setup>([
+    { status: 408 },
+    { status: 408, isObservable: true },
+    { status: 503, isMiddleware: true },
+    { status: 200, options: { wait: '1m', onBusy: 'skip' } },
+  ])('stops waiting in silence: %j', async (setup) => {
+    const { url, seen, freeKey, linesOfRoute } = await start(setup);
+    expect(await answerOf(url)).toBe(String(setup.status));
+    await freeKey();
+    expect([seen.runs, linesOfRoute()]).toEqual([0, []]);
+  });
+
+  it('is not confused with a disconnect, after which other code ends the response', async () => {
+    const left = deferred();
+    const interceptor: NestInterceptor = {
+      intercept(context, next) {
+        const response = context.switchToHttp().getResponse();
+        response.req.socket.prependListener('close', () => left.resolve(void response.end()));
+        return next.handle();
+      },
+    };
+    const { url, seen, freeKey, linesOfRoute } = await start({ status: 200, interceptor });
+    const request = get(url).on('error', () => {});
+    await seen.waiting.promise;
+    request.destroy();
+    await left.promise;
+    await freeKey();
+    expect([seen.runs, linesOfRoute()]).toEqual([0, []]);
+  });
+
+  it('is not confused with an interceptor that gives up, and calls the handler again', async () => {
+    const repeated = deferred();
+    const interceptor: NestInterceptor = {
+      intercept: (_, next) =>
+        defer(() => next.handle()).pipe(timeout(50), retry({ delay: () => of(repeated.resolve()) })),
+    };
+    const { url, freeKey, linesOfRoute } = await start({ status: 200, isObservable: true, interceptor });
+    const answer = answerOf(url);
+    await repeated.promise;
+    await freeKey();
+    expect([await answer, linesOfRoute()]).toEqual(['200 ran', []]);
+  });
+});
+
+describe('`streamTimeout` of a handler with @Res()', () => {
+  it('does not count the work after the response', async () => {
+    const worked = deferred();
+    class Exports {
+      @Get()
+      @WithLock('export', { streamTimeout: '200ms' })
+      async accept(@Res() response: any): Promise<void> {
+        response.status(202).send('accepted');
+        worked.resolve(await sleep(400));
+      }
+    }
+    const { url, logs } = await startRoutes(Exports);
+    expect(await answerOf(url)).toBe('202 accepted');
+    await worked.promise;
+    expect(logs).toEqual([]);
+  });
+
+  it('does not count the work before the response', async () => {
+    let startedAt = 0;
+    const closed = deferred<number>();
+    class Exports {
+      @Get()
+      @WithLock('export', { streamTimeout: '400ms' })
+      async send(@Res() response: any): Promise<void> {
+        await sleep(300);
+        startedAt = performance.now();
+        response.on('close', () => closed.resolve(performance.now())).write('never ends');
+      }
+    }
+    const { url, logs } = await startRoutes(Exports);
+    await expect(answerOf(url)).rejects.toThrow();
+    // A timer of Node.js counts from the start of its turn of the event loop, which can be a little earlier.
+    expect((await closed.promise) - startedAt).toBeGreaterThan(250);
+    expect(logs).toEqual([expect.stringContaining('raise `streamTimeout`')]);
+  });
+});
