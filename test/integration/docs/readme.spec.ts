@@ -1,12 +1,13 @@
-import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import type { Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
-import { LockManager, MemoryStore } from 'nestjs-fenced-lock';
+import { fencingSchemaSql, LockManager, MemoryStore } from 'nestjs-fenced-lock';
 import { LockingTestingModule } from 'nestjs-fenced-lock/testing';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { onTestFinished } from '../../support/on-test-finished.js';
 import nest11 from '../packed-package/applications/nest11-cjs/package.json' with { type: 'json' };
+import { README_STEPS } from './readme-steps.js';
 import { root } from './root.js';
 import { firstExample } from './scenarios/first-example.js';
 import { Snippets } from './snippets.js';
@@ -28,20 +29,26 @@ it('The README states the ratios of the benchmark report', () => {
   expect(snippets.text.match(/[\d.]+(?= times as long)/g)).toEqual(measured);
 });
 
+it('The README shows the current table for the tokens', () => {
+  expect(README_STEPS.tables).toContain(fencingSchemaSql());
+});
+
 describe('the snippets of the README', () => {
   beforeAll(() => snippets.write());
   afterAll(() => snippets.remove());
 
   firstExample(snippets);
 
-  it('lock an endpoint, and code that has the injected manager', async () => {
+  // libraries/readme.spec.ts runs the guarded writes with TypeORM.
+  it('lock an endpoint', async () => {
+    class DataSource {}
+    jest.unstable_mockModule('typeorm', () => ({ DataSource }), { virtual: true });
     const { TicketsController } = await snippets.claim('class TicketsController').load<{ TicketsController: Type }>();
-    const { StockService } = await snippets.claim('class StockService').load<{ StockService: Type }>();
     const store = new MemoryStore();
     const module = await Test.createTestingModule({
       imports: [LockingTestingModule.forRoot({ store })],
       controllers: [TicketsController],
-      providers: [StockService],
+      providers: [DataSource],
     }).compile();
     const app = module.createNestApplication({ logger: false });
     onTestFinished(() => app.close());
@@ -52,10 +59,5 @@ describe('the snippets of the README', () => {
 
     expect(await otherPod.withLock('ticket:7', purchase)).toBe(409);
     expect(await purchase()).toBe(201);
-
-    const held = await otherPod.acquire('stock:a');
-    const reserving = app.get(StockService).reserve('a');
-    await held.release();
-    expect(await reserving).toBeGreaterThan(held.fencingToken);
   });
 });

@@ -153,8 +153,8 @@ describe('The recipe in the docs', () => {
   });
 });
 
-describe.each(['README.md', 'docs/guarded-writes.md'])('The first guarded write of %s', (page) => {
-  const snippets = new Snippets(page);
+describe('The wallet of docs/guarded-writes.md', () => {
+  const snippets = new Snippets('docs/guarded-writes.md');
   let dataSource: any;
   let WalletsService: any;
 

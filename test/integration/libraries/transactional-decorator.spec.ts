@@ -181,9 +181,8 @@ describe('@WithLock and @Transactional of typeorm-transactional', () => {
     expect((await database.pool.query('SELECT total FROM totals')).rows).toEqual([{ total: expected }]);
   });
 
-  const pages = ['README.md', 'docs/guarded-writes.md'];
-  it.each(pages)('leave the example of %s working outside of their transactions', async (page) => {
-    const snippets = new Snippets(page);
+  it('leave the wallet of docs/guarded-writes.md working outside of their transactions', async () => {
+    const snippets = new Snippets('docs/guarded-writes.md');
     await snippets.write();
     onTestFinished(() => snippets.remove());
     jest.unstable_mockModule('typeorm', () => ({ DataSource }), { virtual: true });

@@ -3,6 +3,7 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { typeErrors } from '../docs/compiler.js';
 import { applyChanges, diffWith } from '../docs/page-diffs.js';
+import { README_STEPS } from '../docs/readme-steps.js';
 import { Snippets } from '../docs/snippets.js';
 import { installLibraries } from './application.js';
 import { recipePrograms } from './recipe-programs.js';
@@ -86,6 +87,9 @@ it('The work of fencedTransaction gets the transaction type of each library, als
       await writeFile(file, new Snippets(page).claim("from 'typeorm'").code);
       files.push(file);
     }
+    const guardedJob = join(folder, 'guarded-job.ts');
+    await writeFile(guardedJob, README_STEPS.guardedJob);
+    files.push(guardedJob);
     const checkout = join(folder, 'checkout.ts');
     const { code } = new Snippets('docs/guarded-writes.md').claim('class WalletsService');
     await writeFile(

@@ -2,11 +2,16 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Redis } from 'ioredis';
+import pg from 'pg';
 import { eventually } from '../../support/eventually.js';
 import { freePort } from '../../support/servers/free-port.js';
 import { ManagedProcess, removeFolder } from '../../support/processes/managed-process.js';
+import { onTestFinished } from '../../support/on-test-finished.js';
+import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { RedisServer } from '../../support/servers/redis-server.js';
 import { codeBlocks } from '../docs/markdown.js';
+import { diffWith } from '../docs/page-diffs.js';
+import { README_STEPS } from '../docs/readme-steps.js';
 import { packedTarball } from './application.js';
 import { root, runCommand } from './run-command.js';
 
@@ -69,7 +74,7 @@ describe('A project that the latest `nest new` generates, after the first steps 
   });
 
   it('runs each scheduled call on one of two instances', async () => {
-    const instances = await Promise.all([1, 2].map(async () => startInstance(folder, redis.url)));
+    const instances = await Promise.all([1, 2].map(async () => startInstance(folder, { REDIS_URL: redis.url })));
     const runs = (): number =>
       instances.reduce((sum, { output }) => sum + output.split('Sending invoices').length - 1, 0);
     await eventually(() => expect(runs()).toBeGreaterThanOrEqual(3), { timeoutMs: 60_000 });
@@ -82,10 +87,39 @@ describe('A project that the latest `nest new` generates, after the first steps 
   it('passes its unit tests without Redis', () => run('test'));
 
   it('passes its e2e tests without Redis', () => run('test:e2e'));
+
+  // This test is the last one, because the application needs PostgreSQL afterwards.
+  it('refuses the write of a frozen instance after the further steps, with only PostgreSQL', async () => {
+    const postgres = await PostgresServer.start();
+    onTestFinished(() => postgres.stop());
+    const client = new pg.Client(postgres.url);
+    await client.connect();
+    await client.query(README_STEPS.tables).finally(() => client.end());
+    const readme = await readFile(join(root, 'README.md'), 'utf8');
+    const packages = /Install (`@nestjs\/typeorm`.*?), set/.exec(readme)![1]!.match(/(?<=`)[@\w/]+(?=`)/g)!;
+    await runCommand('npm', ['install', ...packages, '--prefer-offline', '--no-audit', '--no-fund'], folder);
+    await edit('src/app.module.ts', (text) => applyDiff(text, diffWith(readme, 'TypeOrmModule')));
+    await edit('src/app.module.ts', (text) => text.replace(/nodes: \[.*?\]/, README_STEPS.postgresOption));
+    await edit('src/app.module.ts', (text) => `${README_STEPS.postgresImport}\n${text}`);
+    await writeFile(join(folder, 'src/billing.service.ts'), README_STEPS.guardedJob);
+    await run('build');
+
+    const frozen = await startInstance(folder, { DATABASE_URL: postgres.url });
+    onTestFinished(() => frozen.kill());
+    await frozen.waitForOutput('Sending invoices');
+    frozen.freeze();
+    const next = await startInstance(folder, { DATABASE_URL: postgres.url });
+    onTestFinished(() => next.kill());
+    await next.waitForOutput(/Sending invoices[^]*Sending invoices/, 120_000);
+    frozen.thaw();
+
+    await frozen.waitForOutput('StaleTokenError');
+    expect(frozen.output).toMatch(/Write to "invoices" with fencing token \d+ was refused/);
+  });
 });
 
-async function startInstance(folder: string, redisUrl: string): Promise<ManagedProcess> {
-  const env = { ...process.env, REDIS_URL: redisUrl, PORT: String(await freePort()) };
+async function startInstance(folder: string, variables: Record<string, string>): Promise<ManagedProcess> {
+  const env = { ...process.env, ...variables, PORT: String(await freePort()) };
   const instance = await ManagedProcess.start(process.execPath, ['dist/main'], { cwd: folder, env });
   await instance.waitForOutput('Nest application successfully started');
   return instance;
