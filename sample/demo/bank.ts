@@ -20,6 +20,14 @@ export interface BankRequest {
 }
 
 const USUAL_RATE = 1.1;
+const PAYMENT_REQUIRED = 402;
+
+/** A handler throws this error to decline a charge. */
+export class CardDeclinedError extends Error {
+  constructor() {
+    super('The bank has declined the card.');
+  }
+}
 
 type Handler = (request: BankRequest) => Promise<unknown> | void;
 
@@ -40,7 +48,7 @@ export class BankServer {
       refuseOtherSites(request, response, () => {
         bank.handle(request).then(
           (result) => response.end(JSON.stringify(result ?? null)),
-          () => response.writeHead(400).end(),
+          (error) => response.writeHead(error instanceof CardDeclinedError ? PAYMENT_REQUIRED : 400).end(),
         );
       });
     });
@@ -73,9 +81,14 @@ export class BankServer {
 
   private async handle(message: IncomingMessage): Promise<unknown> {
     const request = (await json(message)) as BankRequest;
-    const result = await this.handlers.get(request.operation)?.(request);
-    this.ledger.add(request);
-    return result;
+    try {
+      const result = await this.handlers.get(request.operation)?.(request);
+      this.ledger.add(request);
+      return result;
+    } catch (error) {
+      if (error instanceof CardDeclinedError) this.ledger.addDeclined(request);
+      throw error;
+    }
   }
 }
 
@@ -107,6 +120,8 @@ export class BankClient extends BankService {
 
   private async send(request: Omit<BankRequest, 'instance'>, signal: AbortSignal | null = null): Promise<unknown> {
     const body = JSON.stringify({ ...request, instance: this.instance });
-    return (await fetch(this.url, { method: 'POST', body, signal })).json();
+    const response = await fetch(this.url, { method: 'POST', body, signal });
+    if (response.status === PAYMENT_REQUIRED) throw new CardDeclinedError();
+    return response.json();
   }
 }

@@ -20,27 +20,35 @@ export function scheduledTimeOf({ idempotencyKey }: Charge): number | undefined 
 /** The billing runs as the bank sees them. It ignores a second charge with the same idempotency key. */
 export class BillingLedger {
   private readonly runs = new Map<number, Charge[]>();
-  private readonly cardBalances = new Map<string, number>();
+  /** The declined charges by their idempotency keys. */
+  private readonly declined = new Map<string | undefined, Charge>();
 
   add(charge: Charge): void {
     const scheduledAt = scheduledTimeOf(charge);
     if (scheduledAt === undefined) return;
-    const { customer = '', amount = 0, idempotencyKey } = charge;
-    const earlier = this.runs.get(scheduledAt) ?? [];
-    const isRepeat = earlier.some((each) => each.idempotencyKey === idempotencyKey);
-    if (!isRepeat) this.cardBalances.set(customer, this.cardBalanceOf(customer) - amount);
-    this.runs.set(scheduledAt, [...earlier, charge]);
-    if (this.runs.size > MAX_RUNS) this.runs.delete(Math.min(...this.runs.keys()));
+    this.runs.set(scheduledAt, [...this.chargesOf(scheduledAt), charge]);
+    if (this.runs.size > MAX_RUNS) this.forgetOldestRun();
   }
 
-  /** Begins at 0, and falls with each charge that the bank accepts. */
-  cardBalanceOf(account: string): number {
-    return this.cardBalances.get(account) ?? 0;
+  addDeclined(charge: Charge): void {
+    this.declined.set(charge.idempotencyKey, charge);
+  }
+
+  /** Returns the sum of the declined charges that no retry has made up for. */
+  unpaidFeesOf(account: string): number {
+    return [...this.declined.values()]
+      .filter((charge) => charge.customer === account && !this.isPaid(charge))
+      .reduce((sum, { amount = 0 }) => sum + amount, 0);
+  }
+
+  /** Returns the charges that the bank has accepted or ignored for this time, oldest first. */
+  chargesOf(scheduledAt: number): readonly Charge[] {
+    return this.runs.get(scheduledAt) ?? [];
   }
 
   /** Returns the account of each charge that the bank has accepted for this time. */
   chargedFor(scheduledAt: number): string[] {
-    const charges = this.runs.get(scheduledAt) ?? [];
+    const charges = this.chargesOf(scheduledAt);
     const accountsByKey = new Map(charges.map(({ idempotencyKey, customer = '' }) => [idempotencyKey, customer]));
     return [...accountsByKey.values()];
   }
@@ -53,5 +61,16 @@ export class BillingLedger {
       instances: [...new Set(charges.map(({ instance }) => instance))],
       charged: this.chargedFor(scheduledAt).sort(),
     }));
+  }
+
+  private isPaid(charge: Charge): boolean {
+    const charges = this.chargesOf(scheduledTimeOf(charge) ?? NaN);
+    return charges.some(({ idempotencyKey }) => idempotencyKey === charge.idempotencyKey);
+  }
+
+  /** A failed run stays, because its retry can come at any time, and must not charge the other accounts again. */
+  private forgetOldestRun(): void {
+    const failed = new Set([...this.declined.values()].map(scheduledTimeOf));
+    this.runs.delete(Math.min(...[...this.runs.keys()].filter((time) => !failed.has(time))));
   }
 }

@@ -17,6 +17,7 @@ import {
   LockManager,
   LockUnavailableError,
   WithLock,
+  type NotDoneRange,
 } from 'nestjs-fenced-lock';
 import type { IncomingMessage } from 'node:http';
 import { Pool } from 'pg';
@@ -48,6 +49,12 @@ export class DemoController {
   @Post('billing')
   startBilling(): void {
     this.scheduler.getCronJob('billing').start();
+  }
+
+  /** Responds with what the dashboard lists under "Not done". */
+  @Get('billing/not-done')
+  async listNotDone(): Promise<NotDoneRange[]> {
+    return (await this.locks.jobs()).flatMap(({ notDone = [] }) => notDone);
   }
 
   @Post('long-job')

@@ -1,5 +1,6 @@
 import type { LocalRedis } from './local-servers.js';
 import type { ScenarioDescription } from './protocol.js';
+import { declinedCard } from './scenarios/declined-card.js';
 import { frozenInstance } from './scenarios/frozen-instance.js';
 import { interruptedBilling } from './scenarios/interrupted-billing.js';
 import { redisOutage } from './scenarios/redis-outage.js';
@@ -10,7 +11,7 @@ import { readExcerpt } from './source-excerpt.js';
 /** A button of the page. */
 export interface PageScenario extends ScenarioDescription {
   /** They run in this order. The protected one is the last, so that it leaves correct data behind. */
-  readonly variants: readonly { readonly label: string; readonly scenario: Scenario }[];
+  readonly variants: readonly { readonly label: string; readonly scenario: Scenario; readonly followUp?: Scenario }[];
 }
 
 /** @param redis the servers that the demo has started, and so may kill */
@@ -46,6 +47,17 @@ export async function loadPageScenarios(redis: readonly LocalRedis[]): Promise<P
       }),
     },
     {
+      id: 'declined',
+      title: 'The bank declines a card',
+      explanation: 'The next billing run charges the other accounts, and fails. You then retry it in the dashboard.',
+      variants: [{ label: 'With a retry', ...declinedCard() }],
+      source: await readExcerpt('sample/shop/billing.service.ts', {
+        first: /let failures/,
+        last: /if \(failures/,
+        marked: /const idempotencyKey|if \(failures/,
+      }),
+    },
+    {
       id: 'deploy',
       title: 'A deploy interrupts the billing',
       explanation:
@@ -62,7 +74,7 @@ export async function loadPageScenarios(redis: readonly LocalRedis[]): Promise<P
       title: 'Redis fails and returns',
       explanation:
         'Three more instances move their locks to PostgreSQL and back. The first three have no fallback: their leader loses its lock, and their billing waits until Redis returns with its data. Then it catches up.',
-      unavailable: redis.length > 0 ? undefined : 'To run this scenario, start the demo with: npm start -- --redis',
+      unavailable: redis.length > 0 ? undefined : 'To run this scenario, start the demo with `npm start -- --redis`.',
       variants: [{ label: 'With a fallback', scenario: redisOutage(redis) }],
       source: await readExcerpt('sample/demo/instance-process.ts', {
         first: /\.\.\.redis/,

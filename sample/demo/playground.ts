@@ -31,7 +31,7 @@ export class Playground {
       instances: shown.map(({ name, url, state }) => ({ name, url, state })),
       tickets: tickets.rows,
       accounts: accounts.rows,
-      cardBalances: Object.fromEntries(accounts.rows.map(({ id }) => [id, bank.ledger.cardBalanceOf(id)])),
+      unpaidFees: Object.fromEntries(accounts.rows.map(({ id }) => [id, bank.ledger.unpaidFeesOf(id)])),
       billingRuns: bank.ledger.lastRuns(BILLING_RUNS),
       scenarios: this.scenarios.map((scenario) => this.stateOf(scenario)),
     };
@@ -44,6 +44,8 @@ export class Playground {
     if (scenario.unavailable) throw new ConflictException(scenario.unavailable);
     if (this.running)
       throw new ConflictException(`“${this.running.title}” is still running. Try again when it has ended.`);
+    const waiting = this.stateOf(scenario).outcomes.find(({ state }) => state === 'waiting');
+    if (waiting) throw new ConflictException(waiting.summary);
     void this.run(scenario);
   }
 
@@ -65,5 +67,5 @@ export class Playground {
 }
 
 function createRecordings({ variants }: PageScenario): Recording[] {
-  return variants.map(({ label, scenario }) => new Recording(label, scenario));
+  return variants.map(({ label, scenario, followUp }) => new Recording(label, scenario, followUp));
 }

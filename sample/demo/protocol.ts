@@ -6,8 +6,8 @@ export interface DemoState {
   readonly instances: readonly { readonly name: string; readonly url: string; readonly state: InstanceState }[];
   readonly tickets: readonly Ticket[];
   readonly accounts: readonly Account[];
-  /** The balance of each account's card, which the bank keeps. */
-  readonly cardBalances: Readonly<Record<string, number>>;
+  /** For each account, the sum of its declined charges that no retry has made up for. */
+  readonly unpaidFees: Readonly<Record<string, number>>;
   readonly billingRuns: readonly BillingRun[];
   readonly scenarios: readonly ScenarioState[];
 }
@@ -53,7 +53,8 @@ export interface SourceExcerpt {
 
 export interface Outcome {
   readonly label: string;
-  readonly state: 'not run' | 'running' | 'passed' | 'failed';
+  /** `waiting`: the next step is the user's, in the dashboard. Other scenarios can run meanwhile. */
+  readonly state: 'not run' | 'running' | 'waiting' | 'passed' | 'failed';
   readonly summary: string;
   readonly events: readonly ScenarioEvent[];
   readonly checks: readonly Check[];

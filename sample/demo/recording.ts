@@ -10,9 +10,11 @@ export class Recording implements ScenarioReport {
   private summaryText = '';
   private startedAt = 0;
 
+  /** @param followUp waits for the user after `recorded` has passed. It runs beside other scenarios, so it only watches. */
   constructor(
     private readonly label: string,
     private readonly recorded: Scenario,
+    private readonly followUp?: Scenario,
   ) {}
 
   get outcome(): Outcome {
@@ -20,16 +22,12 @@ export class Recording implements ScenarioReport {
     return { label, state, summary: this.summaryText, events, checks };
   }
 
-  /** Never rejects: an error becomes the outcome. */
+  /** Resolves without waiting for the follow-up. Never rejects: an error becomes the outcome. */
   async run(context: ScenarioContext): Promise<void> {
-    this.state = 'running';
-    try {
-      this.checks = await runScenario(this.recorded, { ...context, report: this });
-      this.state = this.checks.every(({ passed }) => passed) ? 'passed' : 'failed';
-    } catch (error) {
-      this.summary(`The scenario could not finish. ${String(error)}`);
-      this.state = 'failed';
-    }
+    const { recorded, followUp } = this;
+    const recordedContext = { ...context, report: this };
+    await this.record('running', () => runScenario(recorded, recordedContext));
+    if (followUp && this.state === 'passed') void this.record('waiting', () => followUp(recordedContext));
   }
 
   scenario(): void {
@@ -48,5 +46,16 @@ export class Recording implements ScenarioReport {
 
   summary(text: string): void {
     this.summaryText = text;
+  }
+
+  private async record(state: 'running' | 'waiting', step: () => Promise<readonly Check[]>): Promise<void> {
+    this.state = state;
+    try {
+      this.checks = [...this.checks, ...(await step())];
+      this.state = this.checks.every(({ passed }) => passed) ? 'passed' : 'failed';
+    } catch (error) {
+      this.summary(`The scenario could not finish. ${String(error)}`);
+      this.state = 'failed';
+    }
   }
 }

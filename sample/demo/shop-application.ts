@@ -113,8 +113,8 @@ class DemoLogger extends ConsoleLogger {
   override error(message: unknown, ...details: unknown[]): void {
     // A warning has already named the lost lock.
     if (message instanceof LockLostError) return;
-    // The billing reports that it is delayed while a scenario has stopped Redis.
-    if (details.at(-1) === 'WithLock') this.pass(message);
+    // The billing reports that it is delayed while a scenario has stopped Redis, and fails after a declined card.
+    if (details.at(-1) === 'WithLock' || String(message).endsWith('charges have failed.')) this.pass(message);
     else super.error(message, ...details);
   }
 

@@ -13,8 +13,10 @@ import { contrastFaults } from './dashboard/contrast.js';
 
 const START_LIMIT_MS = 600_000;
 const PATIENCE = { timeoutMs: 150_000, everyMs: 200 };
+const TWO_LINES_PX = 30;
 const BUYERS = 'Twelve buyers want one ticket';
 const FROZEN = 'An instance freezes';
+const DECLINED = 'The bank declines a card';
 const DEPLOY = 'A deploy interrupts the billing';
 
 let demo: ManagedProcess;
@@ -63,6 +65,22 @@ async function expectVerdicts(title: string, verdicts: string[]): Promise<void> 
   );
 }
 
+/** Returns the dashboard, which shows the failed run. */
+async function declineCard(): Promise<Page> {
+  expect(await press(DECLINED)).toBe(202);
+  const link = card(DECLINED).getByRole('link', { name: 'Retry it in the dashboard' });
+  const [dashboard] = await Promise.all([page.context().waitForEvent('page'), link.click()]);
+  onTestFinished(() => dashboard.close());
+  const [time] = /\d\d:\d\d:\d\d/.exec(await card(DECLINED).getByRole('status').innerText())!;
+  await dashboard.locator('.card.jobs').getByText(`${time} UTC has failed`).waitFor();
+  return dashboard;
+}
+
+async function confirm(dashboard: Page, action: string): Promise<void> {
+  await dashboard.getByRole('button', { name: action }).click();
+  await dashboard.getByRole('dialog').getByRole('button', { name: action }).click();
+}
+
 describe('The shop', () => {
   it('sells a ticket for the printed request, and only once', async () => {
     const [, url = '', form] = /curl (\S+) -d (\S+)/.exec(demo.output)!;
@@ -102,7 +120,7 @@ describe('The page of the demo', () => {
   it('shows the shop, and links to the dashboard', async () => {
     await card('Balances').getByRole('row', { name: 'Together 3000 €' }).waitFor();
     await page.getByText('the three instances share one process and a memory store').waitFor();
-    expect(await card('Balances').innerText()).toMatch(/a\s+100 €\s+-\d+0 €/);
+    expect(await card('Balances').innerText()).toMatch(/a\s+100 €\s+0 €/);
     expect(await card('Instances').getByRole('rowheader').allInnerTexts()).toEqual(['shop-1', 'shop-2', 'shop-3']);
     expect(await card('Last billing runs').innerText()).toMatch(/shop-\d\s+a, b, c/);
     expect(await card('Redis fails and returns').innerText()).toContain('npm start -- --redis');
@@ -147,6 +165,55 @@ describe('The page of the demo', () => {
     expect(late).toBe(first);
   });
 
+  it('keeps the run with a declined card failed, until a retry in the dashboard completes it', async () => {
+    const dashboard = await declineCard();
+    await card('Balances').getByRole('row', { name: 'b 1600 € 10 €' }).waitFor();
+    expect(await contrastFaults(page)).toEqual([]);
+    expect((await fetch(`${pageUrl}scenarios/declined`, { method: 'POST' })).status).toBe(409);
+
+    // Meanwhile, other buttons work, and later runs don't collect the fee.
+    expect(await press(BUYERS)).toBe(202);
+    await expectVerdicts(BUYERS, ['12 charges for one ticket', '1 charge for one ticket']);
+    await dashboard
+      .locator('.card.jobs')
+      .getByText(/^done .* ago/)
+      .waitFor();
+    expect((await readState()).unpaidFees).toEqual({ a: 0, b: 10, c: 0 });
+
+    await confirm(dashboard, 'Run again');
+
+    await card(DECLINED).getByText('Retry completed: each account is charged once').waitFor();
+    const events = await card(DECLINED).innerText();
+    for (const event of ['second charge of a', 'charges account b', 'second charge of c'])
+      expect(events).toContain(event);
+    expect((await readState()).unpaidFees).toEqual({ a: 0, b: 0, c: 0 });
+    await dashboard.getByRole('button', { name: 'Run again' }).waitFor({ state: 'detached' });
+  });
+
+  it('leaves the fee unpaid if the failed run is marked as resolved', async () => {
+    await confirm(await declineCard(), 'Mark as resolved');
+
+    await card(DECLINED).getByText('no longer lists the run, which has charged a, c').waitFor();
+    await card(DECLINED).getByRole('button').waitFor();
+    expect((await readState()).unpaidFees).toEqual({ a: 0, b: 10, c: 0 });
+  });
+
+  it.each([
+    [740, 360],
+    [320, 640],
+  ])('wraps no code on a phone with %i × %i pixels, and lets it scroll', async (width, height) => {
+    await page.setViewportSize({ width, height });
+
+    for (const code of await page.locator('code').all()) {
+      const { height: codeHeight } = (await code.boundingBox()) ?? { height: NaN };
+      expect(codeHeight).toBeLessThan(TWO_LINES_PX);
+    }
+    const lines = card(BUYERS).getByRole('list', { name: 'tickets.controller.ts' });
+    await lines.evaluate((list) => list.scrollTo(50, 0));
+    expect(await lines.evaluate((list) => list.scrollLeft)).toBeGreaterThan(0);
+    expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(width);
+  });
+
   it.each([
     ['light', 1280],
     ['dark', 360],
@@ -172,7 +239,10 @@ describe('The page of the demo', () => {
 
     expect(await refusalText).toContain(`“${DEPLOY}” is still running`);
     await expectVerdicts(DEPLOY, ['Run completed: each account is charged once']);
-    expect(await card(DEPLOY).innerText()).toContain('the bank ignores the second charge');
+    const events = await card(DEPLOY).innerText();
+    const [, replaced] = /(shop-\d)\s+shuts down/.exec(events)!;
+    const [, successor] = /(shop-\d)\s+takes over, and the bank ignores the second charge/.exec(events)!;
+    expect(successor).not.toBe(replaced);
     await refusal.waitFor({ state: 'detached' });
   });
 

@@ -55,6 +55,7 @@ export function App(): VNode {
             <ScenarioCard
               key={scenario.id}
               scenario={scenario}
+              dashboardUrl={state.dashboardUrl}
               refusal={refusal?.id === scenario.id ? refusal.message : undefined}
               onRun={() => run(scenario.id)}
             />
@@ -70,7 +71,7 @@ function Setup({ isOneProcess }: { readonly isOneProcess: boolean }): VNode {
   return (
     <p>
       Here, the three instances share one process and a memory store. For three processes with Redis, run{' '}
-      <code class="command">npm start -- --redis</code>.
+      <code>npm start -- --redis</code>.
     </p>
   );
 }

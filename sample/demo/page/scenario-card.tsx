@@ -1,26 +1,34 @@
 import type { VNode } from 'preact';
+import { withCode } from '../../../lib/dashboard/page/with-code.js';
 import type { Check, Outcome, ScenarioState, SourceExcerpt } from '../protocol.js';
 
 interface ScenarioCardProps {
   readonly scenario: ScenarioState;
+  readonly dashboardUrl: string;
   /** Why the last press of the button has started nothing. */
   readonly refusal: string | undefined;
   readonly onRun: () => void;
 }
 
-export function ScenarioCard({ scenario, refusal, onRun }: ScenarioCardProps): VNode {
+export function ScenarioCard({ scenario, dashboardUrl, refusal, onRun }: ScenarioCardProps): VNode {
   const { title, explanation, unavailable, isRunning, outcomes, source } = scenario;
   const action = isRunning ? 'Running …' : 'Run';
+  const isWaiting = outcomes.some(({ state }) => state === 'waiting');
   return (
     <section class="card scenario" aria-label={title}>
       <div class="card-head">
-        {!unavailable && (
+        {isWaiting && (
+          <a class="primary" href={dashboardUrl} target="_blank" rel="noreferrer">
+            Retry it in the dashboard
+          </a>
+        )}
+        {!unavailable && !isWaiting && (
           <button type="button" class="primary" aria-label={`${action}: ${title}`} onClick={onRun}>
             {action}
           </button>
         )}
         <h2>{title}</h2>
-        <p class="dim">{unavailable ?? explanation}</p>
+        <p class="dim">{withCode(unavailable ?? explanation)}</p>
       </div>
       {refusal && (
         <p class="note refusal" role="alert">
@@ -86,7 +94,8 @@ function SourceColumn({ source }: { readonly source: SourceExcerpt }): VNode {
       <h3>
         What makes the difference <span class="dim">{source.file}</span>
       </h3>
-      <ol>
+      {/* On a phone, the lines scroll sideways, which a keyboard can do only with the focus. */}
+      <ol tabIndex={0} aria-label={source.file}>
         {source.lines.map(({ number, text, isMarked }) => (
           <li>
             <span class="dim">{number}</span>

@@ -2,11 +2,11 @@ import type { ComponentChild, VNode } from 'preact';
 import type { DemoState } from '../protocol.js';
 
 export function ShopCards({ state }: { readonly state: DemoState }): VNode {
-  const { instances, tickets, accounts, cardBalances, billingRuns } = state;
+  const { instances, tickets, accounts, unpaidFees, billingRuns } = state;
   const sold = tickets.filter(({ buyer }) => buyer !== null);
   const free = tickets.filter(({ buyer }) => buyer === null).map(({ id }) => id);
   const total = accounts.reduce((sum, { balance }) => sum + balance, 0);
-  const totalOfCards = Object.values(cardBalances).reduce((sum, balance) => sum + balance, 0);
+  const totalOfFees = Object.values(unpaidFees).reduce((sum, fees) => sum + fees, 0);
   return (
     <div class="cards shop">
       <TableCard
@@ -28,10 +28,10 @@ export function ShopCards({ state }: { readonly state: DemoState }): VNode {
       />
       <TableCard
         title="Balances"
-        columns={['Account', 'In the shop', 'On its card']}
+        columns={['Account', 'Balance', 'Unpaid fees']}
         rows={[
-          ...accounts.map(({ id, balance }) => [id, `${balance} €`, `${cardBalances[id]} €`]),
-          ['Together', `${total} €`, `${totalOfCards} €`],
+          ...accounts.map(({ id, balance }) => [id, `${balance} €`, `${unpaidFees[id]} €`]),
+          ['Together', `${total} €`, `${totalOfFees} €`],
         ]}
       />
       <TableCard

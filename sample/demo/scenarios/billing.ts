@@ -5,6 +5,7 @@ import { BILLING_INTERVAL_MS } from '../shop-application.js';
 import { post, waitUntil, type ScenarioContext } from './scenario.js';
 
 export const ACCOUNTS = ['a', 'b', 'c'];
+export const NO_RUN = 'No billing run has begun. If you have paused the job, resume it in the dashboard.';
 const RUNS = 3;
 
 interface Charge {
@@ -50,6 +51,11 @@ export async function checkCaughtUp(ledger: BillingLedger, since: number, signal
   return { name: 'billing caught up', result: `${countCompleted()} of ${count} scheduled runs completed`, passed };
 }
 
+/** In UTC, as in the dashboard. */
+export function timeOfDay(time: number): string {
+  return new Date(time).toISOString().slice(11, 19);
+}
+
 /** Returns how often each account was charged for this scheduled time. */
 function countCharges(time: number, charges: readonly Charge[]): number[] {
   return ACCOUNTS.map(
@@ -62,7 +68,7 @@ function checkRun(time: number, charges: readonly Charge[]): Check {
   const instances = charges.filter(({ scheduledAt }) => scheduledAt === time).map(({ instance }) => instance);
   const billedBy = [...new Set(instances)].join(', ');
   return {
-    name: `billing at ${new Date(time).toISOString().slice(11, 19)}`,
+    name: `billing at ${timeOfDay(time)}`,
     result: billedBy ? `accounts charged ${counts.join(', ')} ×, by ${billedBy}` : 'no account charged',
     passed: counts.every((count) => count === 1),
   };

@@ -1,6 +1,6 @@
 import { scheduledTimeOf } from '../billing-ledger.js';
 import type { Instance } from '../instances.js';
-import { ACCOUNTS } from './billing.js';
+import { ACCOUNTS, NO_RUN } from './billing.js';
 import { post, waitUntil, type Scenario } from './scenario.js';
 
 const CHECK = 'interrupted billing completed';
@@ -9,7 +9,7 @@ const CHECK = 'interrupted billing completed';
 export const interruptedBilling: Scenario = async ({ instances, bank, report, signal }) => {
   report.scenario(
     'A deploy interrupts the billing',
-    'With catchUp, an instance runs it again for the same scheduled time, and the bank ignores the charges that it knows.',
+    'With catchUp, another instance runs it again for the same scheduled time, and the bank ignores the charges that it knows.',
   );
   report.startTimeline();
   report.event('demo', 'waits for the next billing run');
@@ -27,25 +27,29 @@ export const interruptedBilling: Scenario = async ({ instances, bank, report, si
       await new Promise(() => undefined);
     }
     if (scheduledAt !== interrupted?.scheduledAt) return;
-    const repeat = `repeats the run: the bank ignores the second charge of ${customer}`;
+    const repeat = `takes over, and the bank ignores the second charge of ${customer}`;
     report.event(instance.name, charged.includes(customer) ? repeat : `charges account ${customer}`);
   });
   await waitUntil(() => interrupted !== undefined, signal);
   if (!interrupted) {
-    report.summary('No billing run has begun. If you have paused the job, resume it in the dashboard.');
+    report.summary(NO_RUN);
     return [{ name: CHECK, result: 'no run has begun', passed: false }];
   }
 
   const { scheduledAt, instance } = interrupted;
   report.event(instance.name, 'shuts down for the deploy');
   await instance.close();
+  // The replacement starts only afterwards. It has the same name, so a run that it completed would show no takeover.
+  await waitUntil(() => bank.ledger.chargedFor(scheduledAt).length >= ACCOUNTS.length, signal);
+  const charged = bank.ledger.chargedFor(scheduledAt).toSorted().join(', ');
+  const successor = bank.ledger.chargesOf(scheduledAt).at(-1)?.instance;
+
   await instance.start();
   await post(instance, '/demo/billing');
   report.event(instance.name, 'has started again');
 
-  await waitUntil(() => bank.ledger.chargedFor(scheduledAt).length >= ACCOUNTS.length, signal);
-  const charged = bank.ledger.chargedFor(scheduledAt).toSorted().join(', ');
-  const passed = charged === ACCOUNTS.join(', ');
-  report.summary(passed ? 'Run completed: each account is charged once' : `The run has charged ${charged}`);
-  return [{ name: CHECK, result: `charged ${charged}`, passed }];
+  const passed = charged === ACCOUNTS.join(', ') && successor !== instance.name;
+  const result = `charged ${charged}, begun by ${instance.name}, ended by ${successor}`;
+  report.summary(passed ? 'Run completed: each account is charged once' : `The run has ${result}`);
+  return [{ name: CHECK, result, passed }];
 };

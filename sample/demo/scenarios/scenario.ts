@@ -56,9 +56,9 @@ const POLL_MS = 50;
 const TIMEOUT_MS = 60_000;
 
 /** Returns false if the condition is still not true after a minute. Rejects when the signal aborts. */
-export async function waitUntil(condition: () => boolean, signal: AbortSignal): Promise<boolean> {
+export async function waitUntil(condition: () => boolean | Promise<boolean>, signal: AbortSignal): Promise<boolean> {
   const deadline = performance.now() + TIMEOUT_MS;
-  while (!condition()) {
+  while (!(await condition())) {
     if (performance.now() > deadline) return false;
     await setTimeout(POLL_MS, undefined, { signal });
   }
