@@ -15,7 +15,7 @@ import { sqlNames } from '../stores/postgres/sql/schema.js';
 import { parseRedisUrl } from '../stores/redis/node-address.js';
 import { connect } from '../stores/redis/node/connection.js';
 import { fenceName, lockPattern, markerName, protocolName, rootOf } from '../stores/redis/node/key-names.js';
-import { isPermissionError, reasonOf } from '../stores/redis/node/node-errors.js';
+import { classify } from '../stores/redis/node/node-errors.js';
 import type { RedisClient } from '../stores/redis/redis-client.js';
 import { splitUrls } from '../stores/support/server-url.js';
 import { UsageError, type CliArguments } from './usage.js';
@@ -52,7 +52,7 @@ export async function detectStore(args: CliArguments, env: NodeJS.ProcessEnv): P
   if (postgres === 'fallback') throw new UsageError(`${problem}, and the database has a failover state. ${CHOOSE}`);
   for (const [node, use] of Object.entries({ REDIS_URL: redis, DATABASE_URL: postgres })) {
     if (!(use instanceof Error)) continue;
-    const reason = messageOf(reasonOf(use));
+    const reason = messageOf(classify(use).reason);
     throw new LockUnavailableError(
       args.key,
       [{ node, reason }],
@@ -74,7 +74,7 @@ async function findRedisUse(url: string, root: string, key: string): Promise<Red
     return (await withTimeout(hasLockKeys(client, root, key), LIMIT_MS, systemRuntime.timers)) ? 'used' : 'unused';
   } catch (error) {
     // The application can't lock with this user either.
-    return isPermissionError(reasonOf(error)) ? 'unused' : (error as Error);
+    return classify(error).kind === 'permission' ? 'unused' : (error as Error);
   } finally {
     client?.disconnect();
   }

@@ -1,26 +1,11 @@
-import { AVOID_BLOCKS, failureOf } from './failure.js';
+import { AVOID_BLOCKS, FailureError, failureOf, needsNoAdvice } from './failure.js';
 import { formatDuration } from './format-duration.js';
 import { adviseOnBusyKey, adviseOnReentry } from './lock-advice.js';
+import { failureBehind, toNodeFailure, withLasting, withoutPermanent, type NodeFailure } from './node-failure.js';
 import { describeValue, quote } from './redact.js';
 import { isFromFuture, timeOfToken } from './token-time.js';
 
-/** Why one node, or a whole store, failed. */
-export interface NodeFailure {
-  /** The address of the node as it was configured, without credentials. */
-  readonly node: string;
-  /** Such as READONLY, a timeout, not connected, or in quarantine. */
-  readonly reason: string;
-  /** When the failure ends without any action, in ms since 1970. Known for a quarantine and for a failover. */
-  readonly untilMs?: number;
-  /** The failure lasts until someone fixes its cause, such as a wrong password or a full memory. */
-  readonly permanent?: true;
-  /** @internal The node responds, but this process has not sent the request. Its earlier ones need about this long. */
-  readonly backlogMs?: number;
-  /** @internal The event loop of this process was blocked for at least this long, so the node may be healthy. */
-  readonly blockedMs?: number;
-  /** @internal A release has failed, and the connection that held the lock may have ended long before. */
-  readonly wasDisconnected?: true;
-}
+export type { NodeFailure };
 
 /** The base class of all errors of this module. Their `code` is stable. */
 export abstract class LockError extends Error {
@@ -144,17 +129,6 @@ export class LockUnavailableError extends LockError {
   }
 }
 
-/** Gives a permanent cause both names, `permanent` and the deprecated `lasting`. Logs and copies have only the first. */
-function withLasting(cause: NodeFailure & { readonly lasting?: true }): NodeFailure {
-  const { lasting, ...fields } = cause;
-  if (!(cause.permanent ?? lasting)) return cause;
-  const current: NodeFailure = { ...fields, permanent: true };
-  return Object.defineProperties(current, {
-    lasting: { value: true },
-    toJSON: { value: () => ({ ...current, lasting: true }) },
-  });
-}
-
 /** Returns `error` if it names the servers that failed, or else a `LockUnavailableError` for it. */
 export function toUnavailableError(key: string, error: unknown): LockUnavailableError {
   return error instanceof LockUnavailableError ? error : new LockUnavailableError(key, toNodeFailures(error));
@@ -196,7 +170,7 @@ export class LockShutdownError extends LockUnavailableError {
   constructor(key: string) {
     super(
       key,
-      [{ node: 'this process', reason: 'shutting down' }],
+      [toNodeFailure('this process', { reason: 'shutting down' })],
       `Lock ${quote(key)} was not taken: this application is shutting down. Retry on another instance.`,
     );
   }
@@ -433,11 +407,12 @@ export class LockFieldError extends LockError {
 
 export function toNodeFailures(error: unknown): readonly NodeFailure[] {
   if (error instanceof LockUnavailableError) return error.causes;
-  return [{ node: 'store', ...failureOf(error) }];
+  const failure = failureOf(error);
+  // It can come from a store that a user wrote, which supplies no kind.
+  if (!(error instanceof FailureError)) return [{ node: 'store', ...failure }];
+  // Only a `LockUnavailableError` of the store ends the waiting.
+  return [withoutPermanent(toNodeFailure('store', failure))];
 }
-
-/** Reasons that have their own advice, or for which the nodes are not to blame. */
-const NEEDS_NO_ADVICE = /\. (?:Check|Give|Raise|Shorten) .*[^.]$|^the store is closed$| to be repaired\)$/;
 
 export function describeFailures(causes: readonly NodeFailure[]): string {
   const reasons = causes.map(({ node, reason }) => `${node}: ${reason}`).join('; ') || 'no node responded';
@@ -445,8 +420,8 @@ export function describeFailures(causes: readonly NodeFailure[]): string {
   if (hasEnd) return `${reasons}. Try again after that.`;
   const followsBlock = causes.length > 0 && causes.every(({ blockedMs }) => blockedMs !== undefined);
   if (followsBlock) return `${reasons}. ${AVOID_BLOCKS}.`;
-  const needsNoAdvice = causes.length > 0 && causes.every(({ reason }) => NEEDS_NO_ADVICE.test(reason));
-  return needsNoAdvice ? `${reasons}.` : `${reasons}. Check these nodes.`;
+  const isExplained = causes.length > 0 && causes.every((cause) => needsNoAdvice(failureBehind(cause)));
+  return isExplained ? `${reasons}.` : `${reasons}. Check these nodes.`;
 }
 
 function describeBusy(

@@ -65,7 +65,7 @@ declare module '../stores/lock-store.js' {
   }
 }
 
-declare module '../common/errors.js' {
+declare module '../common/node-failure.js' {
   interface NodeFailure {
     /** @deprecated Use `permanent`. */
     readonly lasting?: true;

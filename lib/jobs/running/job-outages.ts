@@ -1,5 +1,6 @@
 import { isOverload, type LockUnavailableError, type NodeFailure } from '../../common/errors.js';
 import { formatDuration } from '../../common/format-duration.js';
+import { failureBehind } from '../../common/node-failure.js';
 import type { JobContext } from '../job.js';
 
 const NO_RESPONSE = 'no response';
@@ -68,7 +69,7 @@ export class JobOutages {
 }
 
 /** Returns the error code of the server, such as `LOADING`. All connection errors count as one reason. */
-function reasonOf({ reason, backlogMs }: NodeFailure): string {
-  if (backlogMs !== undefined) return OVERLOAD;
-  return /^(?:not connected \()?([A-Z]+) /.exec(reason)?.[1] ?? NO_RESPONSE;
+function reasonOf(cause: NodeFailure): string {
+  if (cause.backlogMs !== undefined) return OVERLOAD;
+  return failureBehind(cause).serverCode ?? NO_RESPONSE;
 }

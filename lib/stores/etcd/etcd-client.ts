@@ -1,32 +1,54 @@
 import { LockUnavailableError, type NodeFailure } from '../../common/errors.js';
-import { failureOf } from '../../common/failure.js';
+import { failureOf, type Failure, type FailureKind } from '../../common/failure.js';
+import { failureBehind, toNodeFailure } from '../../common/node-failure.js';
 import type { Runtime } from '../../common/runtime.js';
 import { toStoreHealth, type NodeHealth, type StoreHealth, type StoreObserver } from '../lock-store.js';
+import { withoutAddress } from '../support/error-address.js';
 import type { EtcdSettings } from './etcd.options.js';
-import { EtcdMember, type MemberError } from './etcd-member.js';
+import { EtcdMember, MemberError } from './etcd-member.js';
 import { requireLeader, type Grpc } from './grpc.js';
 import { Login } from './login.js';
 import { encode, type Encoded, type Message } from './protobuf.js';
 import { put, range, toResult, transaction, watchDeletions } from './requests.js';
 import type { Condition, KeyValue, Operation, TransactionResult } from './requests.js';
 
-const LEASE_EXISTS = 'lease already exists';
-const LEASE_MISSING = 'requested lease not found';
-/** Errors that last until someone fixes their cause, such as a wrong password or a full database. */
-const PERMANENT = /certificate|user name|user ID|permission denied|space exceeded/;
+/** By the text of the server or of gRPC. The first match counts. */
+const KINDS: readonly (readonly [string, FailureKind])[] = [
+  ['user name', 'login'],
+  ['user ID', 'login'],
+  ['certificate', 'certificate'],
+  ['space exceeded', 'permanent'],
+  ['lease already exists', 'lease-exists'],
+  ['requested lease not found', 'lease-missing'],
+];
 
 /** Whether the servers don't know a lease any more, for example because they were restored from a backup. */
 export function isLeaseMissing(error: unknown): boolean {
-  return String(error).includes(LEASE_MISSING);
+  return hasKind(error, 'lease-missing');
 }
 
-/** Adds the remedy to an error of the login or the rights. `root` is the prefix of all entries. */
-function withRemedy(reason: string, root: string): string {
+function hasKind(error: unknown, kind: FailureKind): boolean {
+  return error instanceof LockUnavailableError && error.causes.some((cause) => failureBehind(cause).kind === kind);
+}
+
+/** Returns the failure for an error of a request. `root` is the prefix of all entries. */
+function classify(error: unknown, root: string): Failure {
+  const failure = failureOf(error, (error as Error).message);
+  // This module has written the other reasons.
+  if (!(error instanceof MemberError) || error.isTimeout) return failure;
+  const text = withoutAddress(error.message);
+  const remedy = findRemedy(text, root);
+  if (remedy !== undefined) return { reason: `${failure.reason}. ${remedy}`, kind: 'permanent-with-remedy' };
+  return { ...failure, kind: KINDS.find(([words]) => text.includes(words))?.[1] ?? 'temporary' };
+}
+
+/** For an error of the login or the rights. */
+function findRemedy(text: string, root: string): string | undefined {
   const credentials = '`username` and `password`, or ETCDCTL_USER and ETCDCTL_PASSWORD on the command line';
-  if (reason.includes('user name is empty')) return `${reason}. Give ${credentials}`;
-  if (reason.includes('invalid user ID')) return `${reason}. Check ${credentials}`;
-  if (!reason.includes('permission denied')) return reason;
-  return `${reason}. Give the user \`readwrite\` on the prefix ${root}, which depends on the namespace`;
+  if (text.includes('user name is empty')) return `Give ${credentials}`;
+  if (text.includes('invalid user ID')) return `Check ${credentials}`;
+  if (!text.includes('permission denied')) return undefined;
+  return `Give the user \`readwrite\` on the prefix ${root}, which depends on the namespace`;
 }
 
 export interface Outcome extends TransactionResult {
@@ -75,7 +97,7 @@ export class EtcdClient {
   async grantLease(key: string, id: number, seconds: number): Promise<number> {
     await this.#send(key, 'Lease/LeaseGrant', encode({ 1: seconds, 2: id })).catch((error: unknown) => {
       // An earlier try has succeeded, but its answer was lost.
-      if (!String(error).includes(LEASE_EXISTS)) throw error;
+      if (!hasKind(error, 'lease-exists')) throw error;
     });
     return id;
   }
@@ -122,7 +144,7 @@ export class EtcdClient {
           return { node, state: 'up', latencyMs: clock.monotonic() - sentAt };
         });
       } catch (error) {
-        return { node, state: 'down', reason: withRemedy((error as MemberError).message, this.root) };
+        return { node, state: 'down', reason: classify(error, this.root).reason };
       }
     };
     // One server is enough, because it forwards requests to the leader.
@@ -149,10 +171,9 @@ export class EtcdClient {
         const reply = await this.#logins[index]!.send((metadata) => member.call(method, request, metadata, read));
         return { reply, isRepeated };
       } catch (error) {
-        const { message, isTemporary, mayHaveRun } = error as MemberError;
+        const { isTemporary, mayHaveRun } = error as MemberError;
         const { node } = member.reachability;
-        const failure = { node, ...failureOf(error, withRemedy(message, this.root)) };
-        failures.set(node, PERMANENT.test(message) ? { ...failure, permanent: true } : failure);
+        failures.set(node, toNodeFailure(node, classify(error, this.root)));
         isRepeated ||= mayHaveRun;
         if (!isTemporary) break;
         if (this.#current === index) this.#current = (index + 1) % this.#members.length;

@@ -1,4 +1,4 @@
-import { FailureError, type Failure } from '../../common/failure.js';
+import { FailureError, STORE_CLOSED, type Failure } from '../../common/failure.js';
 import type { Runtime } from '../../common/runtime.js';
 import { ServerTimeout, type ServerTimeoutOptions } from '../../common/server-timeout.js';
 import { Reachability } from '../support/reachability.js';
@@ -93,7 +93,7 @@ export class EtcdMember {
   }
 
   #call<T>(method: string, request: Encoded, metadata: Metadata, read: (reply: Message) => T): Promise<T> {
-    if (this.#isClosed) return Promise.reject(new Error('the store is closed'));
+    if (this.#isClosed) return Promise.reject(new FailureError(STORE_CLOSED));
     const decode = (bytes: Buffer): T => read(new Message(bytes));
     const client = this.#client;
     const path = `/etcdserverpb.${method}`;

@@ -1,5 +1,6 @@
 import { startDeadline, type Deadline } from '../../common/deadline.js';
 import { isPermanent, LockOptionsError, LockUnavailableError } from '../../common/errors.js';
+import { toNodeFailure } from '../../common/node-failure.js';
 import { realTime, type Runtime } from '../../common/runtime.js';
 import type { AcquireResult, KeyPage, KeyQuery, LockState } from '../lock-store.js';
 import type { LockStore, QueueEntry, StoreHealth, StoreObserver } from '../lock-store.js';
@@ -126,7 +127,7 @@ export class EtcdStore implements LockStore {
       token = Number(found.value) + 1;
       if (!Number.isSafeInteger(token)) {
         const reason = 'the fence of the key is not a token, so another program may have written it';
-        throw new LockUnavailableError(key, [{ node: 'etcd', reason, permanent: true }]);
+        throw new LockUnavailableError(key, [toNodeFailure('etcd', { reason, kind: 'permanent' })]);
       }
       await conflicts.backOff();
     }

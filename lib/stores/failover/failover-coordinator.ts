@@ -1,6 +1,6 @@
 import { now, withClockDrift } from '../../common/deadline.js';
 import type { LockUnavailableError } from '../../common/errors.js';
-import { failureOf } from '../../common/failure.js';
+import { causedBy, FailureError, STORE_CLOSED } from '../../common/failure.js';
 import { formatDuration } from '../../common/format-duration.js';
 import { waitAtMost } from '../../common/promises.js';
 import { messageOf, quote } from '../../common/redact.js';
@@ -188,7 +188,7 @@ export class FailoverCoordinator {
     } catch (error) {
       if (this.lease.ignoresLease) return 'REDIS';
       const reason = `the failover state in PostgreSQL can't be read: ${(error as Error).message}`;
-      throw failoverError(key, failureOf(error, reason));
+      throw failoverError(key, causedBy(error, reason));
     }
   }
 
@@ -197,7 +197,7 @@ export class FailoverCoordinator {
     const state = await this.readState(key);
     if (this.lease.covers(ttlMs) || this.context.settings.available) return state;
     const { failure } = this.#gracePeriod;
-    throw failoverError(key, failureOf(failure, `the ttl can't be registered in PostgreSQL: ${messageOf(failure)}`));
+    throw failoverError(key, causedBy(failure, `the ttl can't be registered in PostgreSQL: ${messageOf(failure)}`));
   }
 
   async #readAndSchedule(): Promise<void> {
@@ -234,7 +234,7 @@ export class FailoverCoordinator {
 
   async #reportAndChange(): Promise<FailoverRecord> {
     try {
-      if (this.#stopped) throw new Error('the store is closed');
+      if (this.#stopped) throw new FailureError(STORE_CLOSED);
       await this.#gracePeriod.update(this.#locks!.longestTtlMs());
       const sentAt = now(this.context.runtime.clock);
       const isFirst = !this.lease.record;

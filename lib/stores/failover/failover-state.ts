@@ -23,6 +23,7 @@
  */
 import { LockUnavailableError } from '../../common/errors.js';
 import type { Failure } from '../../common/failure.js';
+import { toNodeFailure } from '../../common/node-failure.js';
 import type { FailoverRecord } from '../fallback-store.js';
 import type { FailoverState } from '../lock-store.js';
 
@@ -60,7 +61,5 @@ function isMajority(some: number, all: number): boolean {
 /** The error for a key that neither store can decide about, until `untilMs` on the wall clock at the latest. */
 export function failoverError(key: string, cause: string | Failure, untilMs?: number): LockUnavailableError {
   const failure = typeof cause === 'string' ? { reason: cause } : cause;
-  return new LockUnavailableError(key, [
-    { node: 'failover', ...failure, ...(untilMs === undefined ? {} : { untilMs }) },
-  ]);
+  return new LockUnavailableError(key, [toNodeFailure('failover', failure, untilMs === undefined ? {} : { untilMs })]);
 }

@@ -5,7 +5,8 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { Backoff, RECONNECT_BACKOFF } from '../../common/backoff.js';
 import { LockOptionsError, type NodeFailure } from '../../common/errors.js';
-import { FailureError, failureOf } from '../../common/failure.js';
+import { FailureError, failureOf, STORE_CLOSED } from '../../common/failure.js';
+import { toNodeFailure } from '../../common/node-failure.js';
 import { pause } from '../../common/promises.js';
 import { messageOf } from '../../common/redact.js';
 import { realTime, type Runtime } from '../../common/runtime.js';
@@ -149,7 +150,8 @@ export class ApiClient {
         limitMs,
       );
       if (status === CONFLICT) return undefined;
-      if (status === NOT_FOUND) throw new ApiError(status, body, body.details?.kind === 'namespaces');
+      if (status === NOT_FOUND)
+        throw new ApiError(status, body, body.details?.kind === 'namespaces' ? 'permanent' : 'temporary');
       if (body.metadata.name !== name) throw new Error('the response does not contain the Lease');
       if (!isDryRun) this.hasFailedWrite = false;
       return body as LeaseObject;
@@ -216,8 +218,7 @@ export class ApiClient {
   }
 
   toFailure(error: unknown): NodeFailure {
-    const failure = { node: this.reachability.node, ...failureOf(error) };
-    return error instanceof ApiError && error.isPermanent ? { ...failure, permanent: true } : failure;
+    return toNodeFailure(this.reachability.node, failureOf(error));
   }
 
   /** Ends all requests. Further ones fail. */
@@ -263,7 +264,7 @@ export class ApiClient {
   }
 
   async #send(apiRequest: ApiRequest, signal: AbortSignal): Promise<IncomingMessage> {
-    if (this.isClosed) throw new Error('the store is closed');
+    if (this.isClosed) throw new FailureError(STORE_CLOSED);
     const { method = 'GET', path, body } = apiRequest;
     const { token, ca } = this.#readFiles();
     const content = body && JSON.stringify(body);

@@ -1,3 +1,5 @@
+import { FailureError, isPermanentFailure, type FailureKind } from '../../common/failure.js';
+
 export const BAD_REQUEST = 400;
 export const UNAUTHORIZED = 401;
 export const FORBIDDEN = 403;
@@ -7,21 +9,25 @@ export const GONE = 410;
 export const INTERNAL_ERROR = 500;
 
 /** The API server has refused a request. */
-export class ApiError extends Error {
+export class ApiError extends FailureError {
   constructor(
     readonly status: number,
     { message = `status ${status}` }: { readonly message?: string } = {},
-    /** Whether the request fails until somebody changes the cluster. */
-    readonly isPermanent = false,
+    kind: FailureKind = 'temporary',
   ) {
-    super(message);
+    super({ reason: message, kind });
+  }
+
+  /** Whether the request fails until somebody changes the cluster. */
+  get isPermanent(): boolean {
+    return isPermanentFailure(this.failure);
   }
 }
 
 /** The token or the certificate is wrong. That is not permanent, because the kubelet replaces both files. */
 export class CredentialsError extends ApiError {
   constructor(message: string) {
-    super(UNAUTHORIZED, { message });
+    super(UNAUTHORIZED, { message }, 'temporary-with-remedy');
   }
 }
 
@@ -29,7 +35,7 @@ export class CredentialsError extends ApiError {
 export class QuotaError extends ApiError {
   constructor(reason: string) {
     const remedy = 'Raise `count/leases.coordination.k8s.io` in the ResourceQuota, or use fewer different keys';
-    super(FORBIDDEN, { message: `${reason}. ${remedy}` });
+    super(FORBIDDEN, { message: `${reason}. ${remedy}` }, 'temporary-with-remedy');
   }
 }
 
@@ -45,10 +51,9 @@ export function toApiError(status: number, body: { readonly message?: string }):
   if (status !== FORBIDDEN) return new ApiError(status, body);
   if (/ quota: /.test(message)) return new QuotaError(message);
   // Admission policies and a namespace that is being deleted have this status too.
-  const remedy = /cannot \w+ resource/.test(message)
-    ? '. Give the service account the rights in docs/kubernetes.md'
-    : '';
-  return new ApiError(status, { message: message + remedy }, true);
+  if (!/cannot \w+ resource/.test(message)) return new ApiError(status, body, 'permanent');
+  const remedy = 'Give the service account the rights in docs/kubernetes.md';
+  return new ApiError(status, { message: `${message}. ${remedy}` }, 'permanent-with-remedy');
 }
 
 /** Returns undefined if the connection has failed for another reason than the certificate of the server. */

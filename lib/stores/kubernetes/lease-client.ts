@@ -1,5 +1,6 @@
 import { withClockDrift } from '../../common/deadline.js';
 import { LockOptionsError, LockUnavailableError } from '../../common/errors.js';
+import { toNodeFailure } from '../../common/node-failure.js';
 import type { Runtime } from '../../common/runtime.js';
 import { isFromFuture } from '../../common/token-time.js';
 import { tokenAfter } from '../lock-store.js';
@@ -112,7 +113,9 @@ export class LeaseClient {
     const { protocol = PROTOCOL_VERSION } = before ?? {};
     const reason = protocol > PROTOCOL_VERSION ? this.#describeConflict(protocol) : undefined;
     if (reason !== undefined) {
-      throw new LockUnavailableError(lease.key, [{ node: this.api.reachability.node, reason, permanent: true }]);
+      throw new LockUnavailableError(lease.key, [
+        toNodeFailure(this.api.reachability.node, { reason, kind: 'permanent' }),
+      ]);
     }
     const answer = await this.api.write(toLeaseObject(lease, this.namespace, this.#wallMs), { limitMs });
     if (answer) this.#onAnswer(fromLeaseObject(answer), before);

@@ -1,5 +1,6 @@
 import { hash } from 'node:crypto';
 import { LockUnavailableError } from '../../common/errors.js';
+import { toNodeFailure } from '../../common/node-failure.js';
 import type { StoreContext } from '../lock-store.js';
 import { ROUNDING_MS, type ApiClient } from './api-client.js';
 import { RecordClient } from './record-client.js';
@@ -55,7 +56,7 @@ export class Marks {
     const { node } = this.api.reachability;
     if (count >= MARKS_PER_BUCKET) {
       const reason = `there is no room to remember more completed work. ${REMEDY}`;
-      throw new LockUnavailableError(key, [{ node, reason, permanent: true }]);
+      throw new LockUnavailableError(key, [toNodeFailure(node, { reason, kind: 'permanent-with-remedy' })]);
     }
     if (this.#hasWarned || count < MARKS_PER_BUCKET * WARNING_SHARE) return;
     this.#hasWarned = true;

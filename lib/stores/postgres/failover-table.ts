@@ -1,4 +1,4 @@
-import { FailureError, failureOf } from '../../common/failure.js';
+import { causedBy, FailureError } from '../../common/failure.js';
 import type { FailoverRecord, InstanceReport, SilentInstance } from '../fallback-store.js';
 import type { FailoverState } from '../lock-store.js';
 import { addGracePeriods, gracePeriodOf } from './instance-registrations.js';
@@ -184,7 +184,7 @@ export async function onFailoverTable<T>(
   try {
     return await callback(connection.session);
   } catch (error) {
-    throw new FailureError(failureOf(error, `${connection.name}: ${(error as Error).message}`), { cause: error });
+    throw new FailureError(causedBy(error, `${connection.name}: ${(error as Error).message}`), { cause: error });
   }
 }
 

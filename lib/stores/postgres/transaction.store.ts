@@ -1,3 +1,4 @@
+import { FailureError, STORE_CLOSED } from '../../common/failure.js';
 import type { Runtime } from '../../common/runtime.js';
 import { HeldKeys, notifyLost, type HeldKey } from '../support/held-keys.js';
 import type { AcquireResult, KeyPage, KeyQuery, LockState, LockStore, StoreContext } from '../lock-store.js';
@@ -184,6 +185,6 @@ export class TransactionStore extends BasePostgresStore implements LockStore {
   }
 
   async close(): Promise<void> {
-    await Promise.all([this.#connection.close(), this.#pool.close(new Error('the store is closed'), CLOSE_LIMIT_MS)]);
+    await Promise.all([this.#connection.close(), this.#pool.close(new FailureError(STORE_CLOSED), CLOSE_LIMIT_MS)]);
   }
 }

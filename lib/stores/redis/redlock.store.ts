@@ -1,3 +1,4 @@
+import type { Failure } from '../../common/failure.js';
 import { formatDuration } from '../../common/format-duration.js';
 import { anyResults } from '../../common/promises.js';
 import { describeValue } from '../../common/redact.js';
@@ -231,7 +232,7 @@ export class RedlockStore implements PrimaryStore {
     this.#tokens.proposeAbove(fencingToken, lead);
   }
 
-  screenReplies(findDoubt: (node: PrimaryNode, isRenewal?: boolean) => string | undefined): readonly PrimaryNode[] {
+  screenReplies(findDoubt: (node: PrimaryNode, isRenewal?: boolean) => Failure | undefined): readonly PrimaryNode[] {
     this.#group.screenReplies(findDoubt);
     return this.#group.nodes.filter(({ identity }) => identity !== undefined);
   }
@@ -265,7 +266,7 @@ export class RedlockStore implements PrimaryStore {
     const { nodes, quorum } = this.#group;
     const checks = nodes.map(async (node): Promise<NodeHealth> => {
       const health = await checkNode(node, this.#group.timeoutMs('ping', 0), this.runtime.clock);
-      const reason = health.state === 'up' ? this.#group.doubtAbout(node) : undefined;
+      const reason = health.state === 'up' ? this.#group.doubtAbout(node)?.reason : undefined;
       return reason === undefined ? health : { node: node.name, state: 'down', reason };
     });
     return toStoreHealth(await Promise.all(checks), quorum);
@@ -328,7 +329,7 @@ function ping(node: LockNode, timeoutMs: number, clock: Clock): Promise<NodeHeal
   const { name } = node;
   const configurationError = node.configurationError?.();
   if (configurationError !== undefined)
-    return Promise.resolve({ node: name, state: 'down', reason: configurationError });
+    return Promise.resolve({ node: name, state: 'down', reason: configurationError.reason });
   const sentAt = clock.monotonic();
   return new Promise((resolve) => {
     node.send(WRITING_PING, timeoutMs, {
@@ -348,7 +349,7 @@ function ping(node: LockNode, timeoutMs: number, clock: Clock): Promise<NodeHeal
         const reason = 'it started without data. Nothing has to be repaired';
         resolve({ ...answered, state: 'quarantine', reason, untilMs });
       },
-      onFailure: (_, reason) => resolve({ node: name, state: 'down', reason }),
+      onFailure: (_, { reason }) => resolve({ node: name, state: 'down', reason }),
       onLateReply: () => undefined,
     });
   });

@@ -1,5 +1,6 @@
 import { Backoff } from '../../common/backoff.js';
 import { LockUnavailableError } from '../../common/errors.js';
+import { toNodeFailure } from '../../common/node-failure.js';
 import { pause } from '../../common/promises.js';
 import { realTime, type Runtime } from '../../common/runtime.js';
 
@@ -26,7 +27,7 @@ export class Conflicts {
     const { key, node, runtime } = this;
     if (++this.#count >= MAX_TRIES) {
       const reason = `${MAX_TRIES} writes in a row were in conflict with the stored data, which another program may have changed`;
-      throw new LockUnavailableError(key, [{ node, reason }]);
+      throw new LockUnavailableError(key, [toNodeFailure(node, { reason })]);
     }
     if (this.#count % TRIES_PER_PAUSE !== 0) return;
     await pause(realTime(runtime), BACKOFF.pauseMs(this.#count / TRIES_PER_PAUSE - 1, runtime.random));

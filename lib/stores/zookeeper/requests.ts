@@ -1,3 +1,5 @@
+import { LockOptionsError } from '../../common/errors.js';
+import { failureOf, type Failure } from '../../common/failure.js';
 import type { Credentials } from '../support/option-checks.js';
 import { encode, type JuteReader } from './jute.js';
 
@@ -68,6 +70,14 @@ export class ServerError extends Error {
 
 export function hasCode(error: unknown, ...names: readonly (keyof typeof ServerErrorCode)[]): boolean {
   return error instanceof ServerError && names.some((name) => ServerErrorCode[name] === error.code);
+}
+
+/** Returns the failure for an error of a request. */
+export function classify(error: unknown): Failure {
+  const failure = failureOf(error);
+  if (hasCode(error, 'LOGIN_REQUIRED')) return { ...failure, kind: 'permanent-with-remedy' };
+  const isPermanent = error instanceof LockOptionsError || hasCode(error, 'NO_AUTH', 'QUOTA_EXCEEDED');
+  return isPermanent ? { ...failure, kind: 'permanent' } : failure;
 }
 
 export function ignoreMissing(error: unknown): undefined {

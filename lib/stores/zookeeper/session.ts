@@ -1,7 +1,7 @@
 import { RECONNECT_BACKOFF } from '../../common/backoff.js';
 import { Deadline, now, type Timestamp } from '../../common/deadline.js';
 import { LockOptionsError } from '../../common/errors.js';
-import { FailureError, failureOf, toFailure, type Failure } from '../../common/failure.js';
+import { causedBy, FailureError, STORE_CLOSED, toFailure, type Failure } from '../../common/failure.js';
 import { formatDuration } from '../../common/format-duration.js';
 import { pause, withTimeout } from '../../common/promises.js';
 import { messageOf } from '../../common/redact.js';
@@ -177,7 +177,7 @@ export class Session {
     const connection = this.#connection;
     this.#connection = undefined;
     this.#state = this.#newState();
-    const reason = new Error('the store is closed');
+    const reason = new FailureError(STORE_CLOSED);
     this.#connecting = Promise.reject(reason);
     this.#connecting.catch(() => undefined);
     if (connection) await this.#endSession(connection, reason);
@@ -257,11 +257,11 @@ export class Session {
       const endpoint = endpoints[this.#nextServer++ % endpoints.length]!;
       const resolving = resolveEndpoint(endpoint, this.#connectLimitMs, this.runtime, this.#server?.address);
       const servers = await resolving.catch((error: Error) => {
-        failures.push(failureOf(error, `${nameOf(endpoint)}: ${error.message}`));
+        failures.push(causedBy(error, `${nameOf(endpoint)}: ${error.message}`));
         return [];
       });
       for (const server of servers) {
-        if (this.#isClosed) throw new Error('the store is closed');
+        if (this.#isClosed) throw new FailureError(STORE_CLOSED);
         try {
           return await this.#tryServer(server);
         } catch (error) {
@@ -269,7 +269,7 @@ export class Session {
           if (hasCode(error, 'LOGIN_REQUIRED'))
             throw new LockOptionsError('endpoint', nameOf(endpoint), `${messageOf(error)}.`);
           const name = `${nameOf(endpoint)}${servers.length > 1 ? ` (${server.address})` : ''}`;
-          failures.push(failureOf(error, `${name}: ${messageOf(error)}`));
+          failures.push(causedBy(error, `${name}: ${messageOf(error)}`));
         }
       }
     }

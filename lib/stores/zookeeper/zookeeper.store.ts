@@ -1,6 +1,6 @@
 import { LockOptionsError, LockUnavailableError } from '../../common/errors.js';
-import { failureOf } from '../../common/failure.js';
 import { checkNamespace } from '../../common/lock-key.js';
+import { toNodeFailure } from '../../common/node-failure.js';
 import { quote } from '../../common/redact.js';
 import { realTime, type Runtime } from '../../common/runtime.js';
 import { HeldKeys, notifyLost, type HeldKey } from '../support/held-keys.js';
@@ -20,7 +20,17 @@ import {
   type Remembered,
 } from './key-node.js';
 import { PathBudget, SESSION_FULL } from './path-budget.js';
-import { create, CREATE_TYPE, getChildren, getData, hasCode, nodeExists, remove, setData } from './requests.js';
+import {
+  classify,
+  create,
+  CREATE_TYPE,
+  getChildren,
+  getData,
+  hasCode,
+  nodeExists,
+  remove,
+  setData,
+} from './requests.js';
 import { ignoreMissing, ServerError, sync, transaction, type Access, type NodeData, type Request } from './requests.js';
 import { RootNode } from './root-node.js';
 import { Session } from './session.js';
@@ -176,7 +186,7 @@ export class ZooKeeperStore implements LockStore {
     const places = place ? waiters.filter((name) => name.startsWith(place.name)) : [];
     const paths = [`${node}/${lockName(record)}`, takenPath(node)];
     if (!this.#budget.reserveLock(reservation, paths)) {
-      const causes = [{ node: this.#session.name, reason: SESSION_FULL }];
+      const causes = [toNodeFailure(this.#session.name, { reason: SESSION_FULL })];
       throw new LockUnavailableError(key, causes, `Lock ${quote(key)} is unavailable: ${SESSION_FULL}.`);
     }
     attempt.unconfirmed = lockName(record);
@@ -468,10 +478,7 @@ export class ZooKeeperStore implements LockStore {
       return await this.#session.untilAnswered(callback, mustFinish);
     } catch (error) {
       if (error instanceof LockUnavailableError) throw error;
-      const isPermanent =
-        error instanceof LockOptionsError || hasCode(error, 'NO_AUTH', 'LOGIN_REQUIRED', 'QUOTA_EXCEEDED');
-      const cause = { node: this.#session.name, ...failureOf(error) };
-      throw new LockUnavailableError(key, [isPermanent ? { ...cause, permanent: true } : cause]);
+      throw new LockUnavailableError(key, [toNodeFailure(this.#session.name, classify(error))]);
     }
   }
 

@@ -2,7 +2,8 @@ import { describe, expect, it } from '@jest/globals';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import ts from 'typescript';
-import { CLIENT_CLOSED, toNodeFailure } from '../../../lib/stores/redis/node/node-errors.js';
+import { isPermanentFailure } from '../../../lib/common/failure.js';
+import { classify, CLIENT_CLOSED } from '../../../lib/stores/redis/node/node-errors.js';
 import { root } from './root.js';
 import { codeBlocks, tables } from './markdown.js';
 
@@ -81,7 +82,7 @@ describe('The page on troubleshooting', () => {
 
   it('lists the temporary errors of Redis, and then the permanent ones', () => {
     const isPermanent = (cause: string): boolean =>
-      toNodeFailure('a', cause === 'closed' ? CLIENT_CLOSED : `${cause} and so on`).permanent === true;
+      isPermanentFailure(cause === 'closed' ? CLIENT_CLOSED : classify(`${cause} and so on`));
     const [temporary, permanent] = tables(redisErrors).map(({ rows }) =>
       rows.map(([cause]) => cause!.replace(/`/g, '')),
     );

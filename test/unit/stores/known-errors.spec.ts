@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
-import type { LockUnavailableError } from '../../../lib/common/errors.js';
-import { EtcdClient } from '../../../lib/stores/etcd/etcd-client.js';
+import { isPermanent, type LockUnavailableError } from '../../../lib/common/errors.js';
+import { EtcdClient, isLeaseMissing } from '../../../lib/stores/etcd/etcd-client.js';
 import { toEtcdSettings } from '../../../lib/stores/etcd/etcd.options.js';
 import type { Grpc, GrpcClient, Metadata } from '../../../lib/stores/etcd/grpc.js';
 import { RedisNode } from '../../../lib/stores/redis/node/redis-node.js';
@@ -188,4 +188,31 @@ it.each(ETCD_ERRORS)('An error of etcd with status %d, %s, is %s', async (code, 
   expect(error.causes[0]!.permanent).toBe(decision === 'temporary' ? undefined : true);
   expect(error.message.endsWith(`${error.causes[0]!.reason}.`)).toBe(decision === 'explained');
   expectOnlyPublicFields(error);
+});
+
+describe('A word in an address or a key', () => {
+  it.each([
+    'connect ENOENT /run/certificates/redis.sock',
+    'getaddrinfo ENOTFOUND certificates-redis',
+    'getaddrinfo EAI_AGAIN certificate',
+    `${NO_SENTINEL}getaddrinfo ENOTFOUND certificates-sentinel`,
+    'MOVED 3999 certificates-redis:6379',
+    'connect ENOENT /run/EPIPE/redis.sock',
+  ])('leaves an error of Redis temporary: %s', async (message) => {
+    for (const during of ['command', 'connect'] as const) {
+      const [error, decision] = await failRedis(new Error(message), during);
+      expect([decision, error.message]).toEqual(['temporary', expect.stringContaining(message)]);
+    }
+  });
+
+  it('leaves an error of etcd temporary', async () => {
+    const error = await failEtcd(14, 'Name resolution failed for target dns:certificates-etcd:2379');
+    expect(isPermanent(error)).toBe(false);
+  });
+
+  it('does not say that etcd has lost a lease', async () => {
+    const missing = 'etcdserver: requested lease not found';
+    expect(isLeaseMissing(await failEtcd(5, missing))).toBe(true);
+    expect(isLeaseMissing(await failEtcd(14, 'etcdserver: no leader', missing))).toBe(false);
+  });
 });

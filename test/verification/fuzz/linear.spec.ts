@@ -6,7 +6,7 @@ import { toLockSettings } from '../../../lib/locks/lock.options.js';
 import { readOwner } from '../../../lib/stores/support/owner.js';
 import { toSettings } from '../../../lib/nest/distributed-lock.options.js';
 import { KeyTemplate } from '../../../lib/nest/decorators/key-template.js';
-import { reasonOf, toNodeFailure } from '../../../lib/stores/redis/node/node-errors.js';
+import { classify } from '../../../lib/stores/redis/node/node-errors.js';
 import { attempt } from './attempt.js';
 
 /** Characters that regular expressions in the library contain. */
@@ -35,8 +35,8 @@ const readers: [string, (text: string) => unknown][] = [
   ['the path of a dashboard', (text) => toDashboardSettings({ path: `/${text}`, allowUnguarded: true })],
   ['an owner', (text) => readOwner(text)],
   ['an owner with a prefix', (text) => readOwner(`host-1-${text}`)],
-  ['an error of a server', (text) => [reasonOf(new Error(text)), toNodeFailure('a', text)]],
-  ['an error of a script', (text) => reasonOf(new Error(`ERR Error running script ${text}`))],
+  ['an error of a server', (text) => classify(new Error(text))],
+  ['an error of a script', (text) => classify(new Error(`ERR Error running script ${text}`))],
 ];
 
 describe.each(readers)('Reading %s', (_, read) => {

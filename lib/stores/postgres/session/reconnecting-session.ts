@@ -1,6 +1,7 @@
 import { RECONNECT_BACKOFF } from '../../../common/backoff.js';
 import { LockOptionsError, LockUnavailableError } from '../../../common/errors.js';
-import { failureOf } from '../../../common/failure.js';
+import { FailureError, failureOf, STORE_CLOSED } from '../../../common/failure.js';
+import { toNodeFailure } from '../../../common/node-failure.js';
 import { withTimeout } from '../../../common/promises.js';
 import { messageOf, quote } from '../../../common/redact.js';
 import { realTime, type Runtime } from '../../../common/runtime.js';
@@ -145,7 +146,7 @@ export class ReconnectingSession {
       const { heartbeatMs, timeoutMs } = this.settings;
       if (!session.lostReason || startedAt - session.heartbeat.confirmedAt <= heartbeatMs + timeoutMs) throw error;
       throw new LockUnavailableError(key, [
-        { node: this.name, reason: session.lostReason.message, wasDisconnected: true },
+        toNodeFailure(this.name, failureOf(session.lostReason, session.lostReason.message), { wasDisconnected: true }),
       ]);
     }
   }
@@ -183,10 +184,12 @@ export class ReconnectingSession {
     const reason = messageOf(error);
     const tableRemedy = newerTableRemedy(error, this.names, this.namespace);
     if (tableRemedy !== undefined) {
-      return new LockUnavailableError(key, [{ node: this.name, reason: `${reason}. ${tableRemedy}`, permanent: true }]);
+      return new LockUnavailableError(key, [
+        toNodeFailure(this.name, { reason: `${reason}. ${tableRemedy}`, kind: 'permanent' }),
+      ]);
     }
     const causes = [
-      { node: this.name, ...failureOf(error), ...(error instanceof OverloadError && { backlogMs: error.ms }) },
+      toNodeFailure(this.name, failureOf(error), error instanceof OverloadError ? { backlogMs: error.ms } : {}),
     ];
     if (isLockTimeout(error)) {
       const message =
@@ -269,7 +272,7 @@ export class ReconnectingSession {
     this.#isClosed = true;
     this.#cancelRetry?.();
     this.#endReconnect();
-    const reason = (this.#downReason = new Error('the store is closed'));
+    const reason = (this.#downReason = new FailureError(STORE_CLOSED));
     this.#opening?.abort(reason);
     this.#tables.close(reason);
     await this.#session?.close(reason, CLOSE_LIMIT_MS);

@@ -1,3 +1,4 @@
+import { FailureError } from '../../../common/failure.js';
 import type { AdvisoryId } from '../sql/schema.js';
 import type { Row } from './pg-client.js';
 import { LAST_REPLICATED_COMMIT, requirePrimary } from './primary-checks.js';
@@ -110,7 +111,8 @@ export class TransactionPool {
   async #connect(): Promise<Session> {
     if (this.#closeReason) throw this.#closeReason;
     if (this.#sessions.size >= this.maxSessions) {
-      throw new Error(`each held key needs a connection, and it has ${this.maxSessions}. Raise \`connections\``);
+      const reason = `each held key needs a connection, and it has ${this.maxSessions}. Raise \`connections\``;
+      throw new FailureError({ reason, kind: 'temporary-with-remedy' });
     }
     const session = this.newSession();
     this.#sessions.add(session);

@@ -1,18 +1,20 @@
 import { createConnection } from 'node:net';
+import type { Failure } from '../../../common/failure.js';
 import { withTimeout } from '../../../common/promises.js';
 import type { Timers } from '../../../common/runtime.js';
 import { ONE_REQUEST } from '../../../common/server-timeout.js';
 import type { RedisClient } from '../redis-client.js';
 import { DEFAULTS } from './connection.js';
-import { reasonOf, withConnectionHint } from './node-errors.js';
+import { classify, LOADING, withConnectionHint } from './node-errors.js';
 import { ignoreFurtherSocketErrors } from './socket-errors.js';
 
 /** A server that is up answers such a question at once. */
 const DIAGNOSIS_TIMEOUT_MS = 100;
 /** A new connection takes several round trips, and a process that starts is busy. */
 const REFUSAL_TIMEOUT_MS = 500;
+const CLUSTER_DOWN: Failure = { reason: 'CLUSTERDOWN The cluster is down', serverCode: 'CLUSTERDOWN' };
 
-export function inTime(answer: Promise<string | undefined>, timers: Timers): Promise<string | undefined> {
+export function inTime(answer: Promise<Failure | undefined>, timers: Timers): Promise<Failure | undefined> {
   // It only improves a message, so it must not delay the failure of a request in a busy process.
   return withTimeout(answer, DIAGNOSIS_TIMEOUT_MS, timers, { ignoredBlocks: 0 }).catch(() => undefined);
 }
@@ -32,29 +34,32 @@ export async function awaitReply<T>(
 }
 
 /** Asks why a client does not get ready: it emits no error while a server loads its data, or a Cluster is down. */
-export async function findStartupProblem(client: RedisClient): Promise<string | undefined> {
+export async function findStartupProblem(client: RedisClient): Promise<Failure | undefined> {
   try {
     if (!client.isCluster) {
       const info = String(await client.info?.('persistence'));
-      return info.includes('loading:1') ? 'LOADING Redis is loading the dataset in memory' : undefined;
+      return info.includes('loading:1') ? LOADING : undefined;
     }
     // Without a known server, the command would wait for one.
     if (!client.nodes?.('master').length) return undefined;
     const info = String(await client.cluster?.('INFO'));
-    return info.includes('cluster_state:fail') ? 'CLUSTERDOWN The cluster is down' : undefined;
+    return info.includes('cluster_state:fail') ? CLUSTER_DOWN : undefined;
   } catch {
     return undefined; // the client emits this error, too
   }
 }
 
 /** Reads why a server closes new connections, such as for too many clients. The client may not receive this error. */
-export function findRefusal(client: RedisClient, timers: Timers): Promise<string | undefined> {
+export function findRefusal(client: RedisClient, timers: Timers): Promise<Failure | undefined> {
   const { host = 'localhost', port = 6379 } = (client.options ?? {}) as { host?: string; port?: number };
   const { tls, path, sentinels } = (client.options ?? {}) as Record<string, unknown>;
   if (client.isCluster || tls || path || sentinels) return Promise.resolve(undefined);
   const socket = createConnection({ host, port });
-  const refusal = new Promise<string | undefined>((resolve) => {
-    socket.once('data', (bytes) => resolve(/^-(.*)/.exec(bytes.toString())?.[1]));
+  const refusal = new Promise<Failure | undefined>((resolve) => {
+    socket.once('data', (bytes) => {
+      const error = /^-(.*)/.exec(bytes.toString())?.[1];
+      resolve(error === undefined ? undefined : classify(error));
+    });
     socket.once('error', () => resolve(undefined)).once('close', () => resolve(undefined));
   });
   return withTimeout(refusal, REFUSAL_TIMEOUT_MS, timers)
@@ -68,7 +73,7 @@ export class ClusterProbe {
 
   constructor(
     private readonly client: RedisClient,
-    private readonly onProblem: (reason: string) => void,
+    private readonly onProblem: (failure: Failure) => void,
   ) {}
 
   /** Connects once to a server, with the options of the client. Has no effect while an earlier attempt is open. */
@@ -83,7 +88,7 @@ export class ClusterProbe {
       if (connection === this.#connection) this.stop();
     };
     connection.on('error', (error: unknown) => {
-      if (connection === this.#connection) this.onProblem(withConnectionHint(reasonOf(error), server.options));
+      if (connection === this.#connection) this.onProblem(withConnectionHint(classify(error), server.options));
       end();
     });
     connection.on('ready', end);

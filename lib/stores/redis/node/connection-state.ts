@@ -1,5 +1,5 @@
 import { BlockRetries } from '../../../common/block-retries.js';
-import { failureOf, toFailure, withBlock, type Failure } from '../../../common/failure.js';
+import { isPermanentFailure, withBlock, type Failure } from '../../../common/failure.js';
 import { withTimeout } from '../../../common/promises.js';
 import type { Timers } from '../../../common/runtime.js';
 import { ServerTimeout } from '../../../common/server-timeout.js';
@@ -10,22 +10,21 @@ import { reconnectAfterFailover, socketTimeoutOf } from './connection.js';
 import { HangDetector } from './hang-detector.js';
 import {
   adviseOnLocalRedis,
+  classify,
   CLIENT_CLOSED,
   CONNECTION_CLOSED,
-  CONNECTION_LOST,
   IN_MONITOR_MODE,
   isClientTimeout,
   isConnectionError,
   isRefusedDatabase,
-  reasonOf,
-  toNodeFailure,
+  NOT_CONNECTED,
   withConnectionHint,
 } from './node-errors.js';
 
 const QUIT_TIMEOUT_MS = 500;
 /** An error and a closed connection for two attempts. */
 const MOST_IGNORED_TIMEOUTS = 4;
-const NOT_ANSWERING = 'not answering';
+export const NOT_ANSWERING: Failure = { reason: 'not answering' };
 
 /** Follows the events of a client: whether its node is connected and answers, and otherwise why not. */
 export class ConnectionState {
@@ -35,7 +34,7 @@ export class ConnectionState {
   /** Whether a request has timed out, and no reply has arrived in time since then. */
   isHanging = false;
   /** Finds out why a Cluster does not answer. Missing for a single server, which needs no other question. */
-  readonly diagnose: (() => Promise<string | undefined>) | undefined;
+  readonly diagnose: (() => Promise<Failure | undefined>) | undefined;
   #outage: Failure | undefined;
   /** The reasons that were logged since the connection broke. */
   readonly #loggedReasons = new Set<string>();
@@ -101,16 +100,16 @@ export class ConnectionState {
 
   /** Why the client is not connected. */
   get disconnection(): Failure {
-    if (this.client.status === 'end') return { reason: CLIENT_CLOSED };
-    if (this.client.status === 'monitoring') return { reason: IN_MONITOR_MODE };
+    if (this.client.status === 'end') return CLIENT_CLOSED;
+    if (this.client.status === 'monitoring') return IN_MONITOR_MODE;
     const outage = this.#outage;
-    const reason = outage?.reason ? `not connected (${outage.reason})` : this.#withHint('not connected');
-    return this.explainLoss(toFailure(reason, outage?.blockedMs));
+    if (!outage?.reason) return this.explainLoss(this.#withHint(NOT_CONNECTED));
+    return this.explainLoss({ ...outage, reason: `${NOT_CONNECTED.reason} (${outage.reason})` });
   }
 
   /** The options of a client that has been ready are right. */
-  #withHint(reason: string): string {
-    return this.#wasReady || this.client.isCluster ? reason : withConnectionHint(reason, this.client.options);
+  #withHint(failure: Failure): Failure {
+    return this.#wasReady || this.client.isCluster ? failure : withConnectionHint(failure, this.client.options);
   }
 
   /** Whether a broken connection may be replaced in a moment: the node has worked until now, and no attempt has failed. */
@@ -156,7 +155,7 @@ export class ConnectionState {
     });
   }
 
-  requestTimedOut(reason = NOT_ANSWERING): void {
+  requestTimedOut({ reason } = NOT_ANSWERING): void {
     this.isHanging = true;
     if (this.isConnected) this.reachability.down(reason);
     this.#hangDetector?.requestTimedOut();
@@ -186,11 +185,11 @@ export class ConnectionState {
 
   #withRecentBlock(failure: Failure, leastMs?: number): Failure {
     if (failure.blockedMs !== undefined) return failure;
-    return withBlock(failure.reason, this.timers.eventLoop?.recentBlockMs, leastMs);
+    return { ...failure, ...withBlock(failure.reason, this.timers.eventLoop?.recentBlockMs, leastMs) };
   }
 
-  recordError(reason: string): void {
-    this.#lastError = { reason };
+  recordError(failure: Failure): void {
+    this.#lastError = failure;
   }
 
   /** Closes the client if the lock module opened it, and removes all listeners. */
@@ -245,18 +244,18 @@ export class ConnectionState {
 
   readonly #onError = (error: unknown): void => {
     if (isRefusedDatabase(error)) {
-      this.#databaseRefusal = reasonOf(error);
+      this.#databaseRefusal = classify(error).reason;
       return;
     }
-    const reason = reasonOf(error);
-    if (this.#clusterProbe && reason === CONNECTION_LOST && !this.isConnected) {
+    const failure = classify(error);
+    if (this.#clusterProbe && failure.kind === 'connection-lost' && !this.isConnected) {
       this.#clusterProbe.start();
       // An earlier probe may have found the cause.
-      return this.#setDown(this.#outage ?? { reason });
+      return this.#setDown(this.#outage ?? failure);
     }
-    this.#lastError = failureOf(error, this.#withHint(reason));
+    this.#lastError = this.#withHint(failure);
     // The connection closes next, and then the server is asked for the cause.
-    if (this.#isFirstStart && isConnectionError(reason)) return;
+    if (this.#isFirstStart && isConnectionError(failure)) return;
     this.#setDown(this.#lastError);
   };
 
@@ -267,8 +266,8 @@ export class ConnectionState {
 
   /** An error of one server of a Cluster. Only a permanent one counts, because the client goes on to the next server. */
   readonly #onServerError = (error: unknown): void => {
-    const reason = reasonOf(error);
-    if (toNodeFailure(this.reachability.node, reason).permanent) this.#setDown({ reason });
+    const failure = classify(error);
+    if (isPermanentFailure(failure)) this.#setDown(failure);
   };
 
   readonly #onBreak = (): void => void this.disconnects++;
@@ -280,13 +279,11 @@ export class ConnectionState {
     if (!this.own && this.client.status === 'end' && this.#lastError === undefined) return;
     if (this.#isFirstStart) {
       // A server with too many clients resets the connection like a port for TLS, so its own reason comes first.
-      const failure = this.#lastError ?? this.#outage ?? { reason: this.#withHint(CONNECTION_CLOSED) };
-      void findRefusal(this.client, this.timers).then((refusal) =>
-        this.#setDown(refusal === undefined ? failure : { reason: refusal }),
-      );
+      const failure = this.#lastError ?? this.#outage ?? this.#withHint(CONNECTION_CLOSED);
+      void findRefusal(this.client, this.timers).then((refusal) => this.#setDown(refusal ?? failure));
     } else {
       // An earlier error says more, such as a refused connection or a wrong password.
-      this.#setDown(this.#outage ?? this.#lastError ?? { reason: this.isHanging ? NOT_ANSWERING : CONNECTION_CLOSED });
+      this.#setDown(this.#outage ?? this.#lastError ?? (this.isHanging ? NOT_ANSWERING : CONNECTION_CLOSED));
       if (this.#isStarting) void findRefusal(this.client, this.timers).then(this.#onProblem);
     }
     this.#isStarting = false;
@@ -294,34 +291,34 @@ export class ConnectionState {
   };
 
   /** Takes the result of a search for the cause. */
-  readonly #onProblem = (reason: string | undefined): void => {
-    if (reason !== undefined) this.#setDown({ reason });
+  readonly #onProblem = (failure: Failure | undefined): void => {
+    if (failure) this.#setDown(failure);
   };
 
   #setDown(failure: Failure): void {
     if (this.isConnected) return;
-    if (isClientTimeout(failure.reason)) {
+    if (isClientTimeout(failure)) {
       // The client connects again by itself.
       if (this.#blockRetries.take()) return;
       failure = this.#withRecentBlock(failure);
     }
-    const { reason } = failure;
+    const { reason, serverCode } = failure;
     const { node } = this.reachability;
     // At first, the connection was only closed. Later errors are logged if someone has to fix them, such as a password.
-    const needsAction = toNodeFailure(node, reason).permanent === true && !this.#loggedReasons.has(reason);
-    if (needsAction || (this.#loggedReasons.size === 0 && !this.#mayBeIdleTimeout(reason))) {
+    const needsAction = isPermanentFailure(failure) && !this.#loggedReasons.has(reason);
+    if (needsAction || (this.#loggedReasons.size === 0 && !this.#mayBeIdleTimeout(failure))) {
       this.log(`Redis node ${node} is unreachable: ${reason}${this.#wasReady ? '' : adviseOnLocalRedis(reason)}`);
       this.#loggedReasons.add(reason);
     }
     this.#outage = failure;
     // These states last longer than requests can wait.
-    if (/^(?:LOADING|CLUSTERDOWN)/.test(reason)) this.#giveUpReconnect();
+    if (serverCode === 'LOADING' || serverCode === 'CLUSTERDOWN') this.#giveUpReconnect();
     this.reachability.down(reason);
   }
 
   /** Hosted servers close or reset idle connections. That is an outage only if the next attempt to connect fails. */
-  #mayBeIdleTimeout(reason: string): boolean {
+  #mayBeIdleTimeout(failure: Failure): boolean {
     const hasWorkedUntilNow = this.#closesSinceReady === 0 && !this.isHanging;
-    return hasWorkedUntilNow && (reason === CONNECTION_CLOSED || isConnectionError(reason));
+    return hasWorkedUntilNow && (failure.kind === 'connection-closed' || isConnectionError(failure));
   }
 }

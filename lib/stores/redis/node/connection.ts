@@ -3,7 +3,7 @@ import { LockOptionsError } from '../../../common/errors.js';
 import { messageOf } from '../../../common/redact.js';
 import { REQUIRED, toIoredisOptions } from '../ioredis-options.js';
 import { isRedisClient, type RedisClient, type RedisNodeEntry, type RedisNodeOptions } from '../redis-client.js';
-import { reasonOf } from './node-errors.js';
+import { classify, textOf } from './node-errors.js';
 import { ignoreFurtherSocketErrors } from './socket-errors.js';
 
 export interface Connection {
@@ -36,7 +36,7 @@ export const DEFAULTS = {
   // The Sentinels announce a new primary. Without this option, the client notices a failover seconds later.
   failoverDetector: true,
   // After a failover, the connection may still lead to the old primary, which is a replica now.
-  reconnectOnError: (error: Error): boolean => reasonOf(error).startsWith('READONLY'),
+  reconnectOnError: (error: Error): boolean => classify(error).serverCode === 'READONLY',
   // How often the client checks whether a server has loaded its data.
   maxLoadingRetryTime: RECONNECT_BACKOFF.longestMs,
 };
@@ -131,7 +131,7 @@ export async function connect(entry: RedisNodeEntry, index: number): Promise<Con
   // The client may emit an error before RedisNode listens to it.
   client.on('error', (error: unknown) => {
     // The client never gets ready on a server without INFO. Without that check, requests report a server that is loading.
-    if (LACKS_INFO.test(reasonOf(error))) Object.assign(client.options!, { enableReadyCheck: false });
+    if (LACKS_INFO.test(textOf(error))) Object.assign(client.options!, { enableReadyCheck: false });
   });
   ignoreFurtherSocketErrors(client);
   return { client, name: (url && new URL(url).host) || addressOf(url ? client.options : given, index), own: true };

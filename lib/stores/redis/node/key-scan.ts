@@ -44,7 +44,7 @@ function parseScan(reply: unknown): readonly [next: string, names: readonly stri
   const next = toText(cursor);
   const names = Array.isArray(found) ? found.map(toText) : [undefined];
   if (next === undefined || !SERVER_CURSOR.test(next) || !names.every((name) => name !== undefined)) {
-    throw new Error(unexpectedReply(reply));
+    throw new FailureError(unexpectedReply(reply));
   }
   return [next, names];
 }

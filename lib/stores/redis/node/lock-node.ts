@@ -1,3 +1,4 @@
+import type { Failure } from '../../../common/failure.js';
 import type { PrimaryNode } from '../../fallback-store.js';
 import type { QueueEntry, ReplicaHealth, StoreObserver } from '../../lock-store.js';
 import type { ServerClock } from '../../support/server-clock.js';
@@ -129,8 +130,8 @@ export interface NodeScan {
 /** Receives the outcome of a request. Promises would take longer than all the rest of a request. */
 export interface ReplyHandler {
   onReply(node: LockNode, reply: NodeReply): void;
-  /** The node is unreachable, failed, or did not answer in time. The last two arguments are those of a `Failure`. */
-  onFailure(node: LockNode, reason: string, blockedMs?: number): void;
+  /** The node is unreachable, failed, or did not answer in time. */
+  onFailure(node: LockNode, failure: Failure): void;
   /** A reply arrived after the timeout, so `onFailure` was called before. */
   onLateReply(node: LockNode, reply: NodeReply): void;
 }
@@ -183,7 +184,7 @@ export interface LockNode extends PrimaryNode {
   /** Compares the clock of this process with that of the node. */
   readonly clock?: ServerClock | undefined;
   /** Returns why the server can't store locks safely, such as a setting that lets it delete them. Undefined if it can. */
-  configurationError?(): string | undefined;
+  configurationError?(): Failure | undefined;
   /** The replicas of its primaries, as last seen. Empty if it has none, and needs none. */
   readonly replicas?: readonly ReplicaHealth[];
   /** Updates `replicas`, and returns why they keep the node from granting locks, if they do. Never rejects. */

@@ -1,3 +1,4 @@
+import { FailureError } from '../../../common/failure.js';
 import { MAX_LOG_ENTRIES, PAGE_BYTES, type LogArchive } from '../../support/shared-logs.js';
 import { archiveNames } from './key-names.js';
 import { toText, unexpectedReply } from './reply-parser.js';
@@ -61,7 +62,7 @@ export function createNodeArchive(run: RunScript, root: string): Pick<LogArchive
     async add(log, entries, keepForMs) {
       const times = [keepForMs, 2 * keepForMs].map((ms) => String(Math.ceil(ms)));
       const reply = await run(ADD, keysOf(log), [...times, ...entries]);
-      if (Number(reply) !== 1) throw new Error(unexpectedReply(reply));
+      if (Number(reply) !== 1) throw new FailureError(unexpectedReply(reply));
     },
     async read(queries) {
       const logs = new Map<string, string[]>();
@@ -72,7 +73,7 @@ export function createNodeArchive(run: RunScript, root: string): Pick<LogArchive
         const page = await run(READ, keys, args);
         const isPage =
           Array.isArray(page) && page.length > 0 && page.length <= batch.length && page.every(Array.isArray);
-        if (!isPage) throw new Error(unexpectedReply(page));
+        if (!isPage) throw new FailureError(unexpectedReply(page));
         for (const [index, entries] of (page as unknown[][]).entries()) {
           const texts = entries.flatMap((entry) => toText(entry) ?? []);
           if (texts.length > 0) logs.set(batch[index]!.log, texts);

@@ -1,4 +1,5 @@
 import { hash } from 'node:crypto';
+import { FailureError } from '../../../common/failure.js';
 import type { Timers } from '../../../common/runtime.js';
 import { MAX_LOG_ENTRIES, PAGE_BYTES, type SharedLogs } from '../../support/shared-logs.js';
 import type { RedisClient } from '../redis-client.js';
@@ -124,14 +125,15 @@ export function createNodeLogs(
   const keyOf = (log: string): string => parts[Number.parseInt(hash('sha256', log).slice(0, 8), 16) % parts.length]!;
   let hasWarned = false;
   const run: RunScript = async (script, keys, args) => {
-    if (client.status !== 'ready') throw new Error('not connected (`npx nestjs-fenced-lock status` shows why)');
+    if (client.status !== 'ready')
+      throw new FailureError({ reason: 'not connected (`npx nestjs-fenced-lock status` shows why)' });
     return awaitReply(client.eval(script, keys.length, ...keys, ...args), TIMEOUT_MS, timers, onTimeout);
   };
   const replace: NodeLogs['archive']['replace'] = async (log, removed, added, keepForMs) => {
     const args = [log, String(Math.ceil(keepForMs)), String(added.length), ...added, ...removed];
     const reply = await run(CHANGE, [keyOf(log)], args);
     const isFull = Number(reply) === 2;
-    if (!isFull && Number(reply) !== 1) throw new Error(unexpectedReply(reply));
+    if (!isFull && Number(reply) !== 1) throw new FailureError(unexpectedReply(reply));
     if (isFull && !hasWarned) warn(FULL_WARNING);
     hasWarned ||= isFull;
   };
@@ -163,7 +165,7 @@ export function createNodeLogs(
 function toPage(reply: unknown): Page {
   const [now, finished, position, ...parts] = Array.isArray(reply) ? reply.map(toText) : [];
   const hasAdvanced = Number(finished) > 0 || Boolean(position);
-  if (position === undefined || !hasAdvanced) throw new Error(unexpectedReply(reply));
+  if (position === undefined || !hasAdvanced) throw new FailureError(unexpectedReply(reply));
   const logs = parts
     .flatMap((part) => Object.entries(JSON.parse(part ?? '') as Part))
     .filter(([, [expiresAt]]) => expiresAt > Number(now));

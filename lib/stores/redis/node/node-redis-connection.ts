@@ -1,8 +1,9 @@
 import { EventEmitter } from 'node:events';
+import { FailureError } from '../../../common/failure.js';
 import type { Timers } from '../../../common/runtime.js';
 import type { RedisClient } from '../redis-client.js';
 import { createRetryStrategy, DEFAULTS } from './connection.js';
-import { CONNECTION_LOST, reasonOf } from './node-errors.js';
+import { classify, CONNECTION_LOST, LOADING } from './node-errors.js';
 
 /** The methods that the store uses of a client from `createClient()`. */
 export interface SingleClient {
@@ -167,7 +168,7 @@ export class NodeRedisConnection extends NodeRedisCommands implements RedisClien
       return await client.sendCommand(args);
     } catch (error) {
       // After a failover, the connection may still lead to the old primary, which is a replica now.
-      if (reasonOf(error).startsWith('READONLY')) this.#replace(client, error);
+      if (classify(error).serverCode === 'READONLY') this.#replace(client, error);
       throw error;
     }
   }
@@ -175,7 +176,7 @@ export class NodeRedisConnection extends NodeRedisCommands implements RedisClien
   readonly #onMessage = (message: string, channel: string): void => void this.emit('message', channel, message);
 
   #present(): SingleClient {
-    if (!this.#client) throw new Error(CONNECTION_LOST);
+    if (!this.#client) throw new FailureError(CONNECTION_LOST);
     return this.#client;
   }
 
@@ -210,10 +211,10 @@ export class NodeRedisConnection extends NodeRedisCommands implements RedisClien
     const info = await client.sendCommand(['INFO', 'persistence']).catch((error: unknown) => error);
     if (client !== this.#client) return;
     // Redis disconnects clients without a password that send a long command, such as a script.
-    if (info instanceof Error && reasonOf(info).startsWith('NOAUTH')) return this.#replace(client, info);
+    if (info instanceof Error && classify(info).serverCode === 'NOAUTH') return this.#replace(client, info);
     // Without the permission for INFO, the store finds out with its first command.
     if (String(info).includes('loading:1')) {
-      this.emit('error', new Error('LOADING Redis is loading the dataset in memory'));
+      this.emit('error', new FailureError(LOADING));
       const retry = (): void => void this.#waitUntilLoaded(client);
       this.#cancelTimer = this.timers.start(retry, DEFAULTS.maxLoadingRetryTime, true);
       return;
@@ -233,7 +234,7 @@ export class NodeRedisConnection extends NodeRedisCommands implements RedisClien
   #retry(error: unknown): void {
     this.status = 'reconnecting';
     this.#cancelTimer = this.timers.start(() => this.#open(), this.#retryStrategy(++this.#attempts), true);
-    if (error !== undefined && reasonOf(error) !== CONNECTION_LOST) this.emit('error', error);
+    if (error !== undefined && classify(error).kind !== 'connection-lost') this.emit('error', error);
     this.emit('close');
   }
 

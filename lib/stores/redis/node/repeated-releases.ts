@@ -1,9 +1,21 @@
 import { Backoff } from '../../../common/backoff.js';
+import type { Failure } from '../../../common/failure.js';
 import type { Timers } from '../../../common/runtime.js';
 import type { NodeRequest, NodeVerb } from './lock-node.js';
 
 /** A slot of a Cluster moves, a failover is in progress, or the server is not ready. The script has changed nothing. */
-const REFUSED_FOR_NOW = /^(?:TRYAGAIN|ASK|MOVED|CLUSTERDOWN|READONLY|UNBLOCKED|MASTERDOWN|NOREPLICAS|LOADING|BUSY)\b/;
+const REFUSED_FOR_NOW = new Set<string | undefined>([
+  'TRYAGAIN',
+  'ASK',
+  'MOVED',
+  'CLUSTERDOWN',
+  'READONLY',
+  'UNBLOCKED',
+  'MASTERDOWN',
+  'NOREPLICAS',
+  'LOADING',
+  'BUSY',
+]);
 const BACKOFF = new Backoff(50, 1000);
 /** About a minute. Most locks have expired by then. */
 const MAX_REFUSALS = 64;
@@ -92,9 +104,9 @@ export class RepeatedReleases {
   }
 
   /** Repeats a release that a connected node refuses for a while. No event says when it accepts them again. */
-  requestFailed(request: NodeRequest, reason: string): void {
+  requestFailed(request: NodeRequest, { serverCode }: Failure): void {
     const refusals = this.#refusals.get(request) ?? 0;
-    if (this.#isClosed || !REFUSED_FOR_NOW.test(reason) || refusals >= MAX_REFUSALS) return;
+    if (this.#isClosed || !REFUSED_FOR_NOW.has(serverCode) || refusals >= MAX_REFUSALS) return;
     if (!this.#owe(request, LIMITS_IF_REFUSED)) return;
     this.#refusals.set(request, refusals + 1);
     this.#cancelTimer ??= this.timers.start(() => this.repeatOwed(), BACKOFF.pauseMs(this.#mostRefusals));

@@ -1,6 +1,7 @@
+import type { Failure } from '../../../common/failure.js';
 import type { RedisClient } from '../redis-client.js';
 import type { NodeReply, NodeRequest, NodeVerb } from './lock-node.js';
-import { IN_TRANSACTION, reasonOf } from './node-errors.js';
+import { classify, IN_TRANSACTION } from './node-errors.js';
 
 /** The status at the start of a reply that is a list. lua.ts contains the scripts that return them. */
 const FAILED = -1;
@@ -20,7 +21,7 @@ type ClientOptions = { readonly stringNumbers?: boolean; readonly redisOptions?:
 /**
  * Reads the replies of the lock scripts. A reply that the script of a request can't return, in type, shape or range,
  * does not come from it: the client may be in a transaction or mix up replies, or a proxy may answer. Then the outcome
- * of the request is unknown, and the parser returns the reason as text.
+ * of the request is unknown, and the parser returns a failure.
  */
 export class ReplyParser {
   readonly #numbersAreText: boolean;
@@ -33,7 +34,7 @@ export class ReplyParser {
     this.#numbersAreText = (stringNumbers ?? redisOptions?.stringNumbers) === true;
   }
 
-  parse(request: NodeRequest, reply: unknown): NodeReply | string {
+  parse(request: NodeRequest, reply: unknown): NodeReply | Failure {
     const value = this.#integer(reply);
     if (value !== undefined && this.#isExpected(request, value)) {
       return { status: 'yes', token: value };
@@ -42,21 +43,21 @@ export class ReplyParser {
   }
 
   /** If one part of the reply can't come from the script, the whole reply is rejected. */
-  parseBatch(requests: readonly NodeRequest[], reply: unknown): readonly (NodeReply | string)[] | string {
+  parseBatch(requests: readonly NodeRequest[], reply: unknown): readonly (NodeReply | Failure)[] | Failure {
     if (!Array.isArray(reply) || reply.length !== requests.length) return unexpectedReply(reply);
-    const parsed: (NodeReply | string)[] = [];
+    const parsed: (NodeReply | Failure)[] = [];
     for (let index = 0; index < requests.length; index++) {
       const part: unknown = reply[index];
       const error = this.#scriptError(part);
       const result = error ?? this.parse(requests[index]!, part);
-      if (error === undefined && typeof result === 'string') return result;
+      if (error === undefined && 'reason' in result) return result;
       parsed.push(result);
     }
     return parsed;
   }
 
   /** Returns the indexes of the locks that were not renewed. */
-  parseRenewals(count: number, reply: unknown): readonly number[] | string {
+  parseRenewals(count: number, reply: unknown): readonly number[] | Failure {
     if (this.#integer(reply) === count) return [];
     if (!Array.isArray(reply) || reply.length === 0) return unexpectedReply(reply);
     const refused: number[] = [];
@@ -185,10 +186,10 @@ export class ReplyParser {
     return { status: 'yes', token, state: { owner, remainingMs, ...counts }, ...done };
   }
 
-  #scriptError(reply: unknown): string | undefined {
+  #scriptError(reply: unknown): Failure | undefined {
     if (!Array.isArray(reply) || reply.length !== 2 || this.#integer(reply[0]) !== FAILED) return undefined;
     const message = toText(reply[1]);
-    return message === undefined ? undefined : reasonOf(message);
+    return message === undefined ? undefined : classify(message);
   }
 
   #integer(value: unknown): number | undefined {
@@ -210,10 +211,12 @@ export function toText(value: unknown): string | undefined {
   return Buffer.isBuffer(value) ? value.toString() : typeof value === 'string' ? value : undefined;
 }
 
-/** Returns the reason for a reply that no lock script returns, and what to do. */
-export function unexpectedReply(reply: unknown): string {
+/** Returns the failure for a reply that no lock script returns, and what to do. */
+export function unexpectedReply(reply: unknown): Failure {
   if (toText(reply) === 'QUEUED') return IN_TRANSACTION;
-  return `unexpected reply (${describe(reply)}) to a lock command: connect to Redis without a proxy that answers for it, and give the lock module a client of its own`;
+  return {
+    reason: `unexpected reply (${describe(reply)}) to a lock command: connect to Redis without a proxy that answers for it, and give the lock module a client of its own`,
+  };
 }
 
 /** Describes a reply without its contents, which may be a secret of the application if a client mixes up replies. */

@@ -1,7 +1,8 @@
 import { createHash } from 'node:crypto';
+import { FailureError, type Failure } from '../../../common/failure.js';
 import type { Server } from '../redis-client.js';
 import { handOffRoot, markerName, probeName } from './key-names.js';
-import { isCrossSlot, isPermissionError, reasonOf } from './node-errors.js';
+import { classify, isRedirection, textOf } from './node-errors.js';
 import { unexpectedReply } from './reply-parser.js';
 
 export interface MissingPermissions {
@@ -55,28 +56,28 @@ export async function findMissingPermissions(
     // Requests for locks use this command.
     server.evalsha(PROBE_SHA, keys.length, ...args),
   ]);
-  const errors = new Map<string, string>();
+  const errors = new Map<string, unknown>();
   for (const [command, result] of [['EVAL', evaluated] as const, ['EVALSHA', evaluatedBySha] as const]) {
     if (result.status === 'fulfilled') continue;
-    const reason = reasonOf(result.reason);
-    if (isPermissionError(reason) || UNSUPPORTED.test(reason)) errors.set(command, reason);
-    else if (!reason.startsWith('NOSCRIPT')) throw result.reason;
+    const { kind, serverCode } = classify(result.reason);
+    if (kind === 'permission' || UNSUPPORTED.test(textOf(result.reason))) errors.set(command, result.reason);
+    else if (serverCode !== 'NOSCRIPT') throw result.reason;
   }
   const succeeded = [evaluated, evaluatedBySha].find((result) => result.status === 'fulfilled');
   const refusals = succeeded ? succeeded.value : [];
-  if (!Array.isArray(refusals)) throw new Error(unexpectedReply(refusals));
+  if (!Array.isArray(refusals)) throw new FailureError(unexpectedReply(refusals));
   for (const refusal of refusals as string[]) {
     const [command = '', error = ''] = /^(\S+) (.*)$/s.exec(refusal)?.slice(1) ?? [];
-    errors.set(command, reasonOf(error));
+    errors.set(command, error);
   }
   const denied = new Set<string>();
   const unsupported: string[] = [];
   let publishError: string | undefined;
   for (const [command, error] of errors) {
-    if (isPermissionError(error)) {
+    if (classify(error).kind === 'permission') {
       if (command === 'PUBLISH') publishError = `NOPERM its user may not PUBLISH to channels such as ${root}*`;
-      else denied.add(CONCERNS_KEYS.test(error) ? `keys such as ${root}*` : command);
-    } else if (!isCluster && UNSUPPORTED.test(error)) {
+      else denied.add(CONCERNS_KEYS.test(textOf(error)) ? `keys such as ${root}*` : command);
+    } else if (!isCluster && UNSUPPORTED.test(textOf(error))) {
       // Some services refuse only scripts without keys, which locks don't send.
       if (command === 'PUBLISH') publishError = 'it does not offer PUBLISH in scripts';
       else unsupported.push(command);
@@ -86,7 +87,7 @@ export async function findMissingPermissions(
     commands: [...denied],
     unsupported,
     publishError,
-    writeError: REFUSES_WRITES.exec(errors.get('SET') ?? '')?.[0],
+    writeError: REFUSES_WRITES.exec(textOf(errors.get('SET') ?? ''))?.[0],
   };
 }
 
@@ -103,15 +104,15 @@ const PROBED_SLOTS = 16;
 
 /** The script touches no key, and a sharded server refuses it before it runs. Undefined after any other error. */
 export async function findTopology(server: Server, root: string, prefix = ''): Promise<Topology | undefined> {
-  const errorFor = (...keys: string[]): Promise<string> =>
-    server.eval('return 0', keys.length, ...keys).then(() => '', reasonOf);
+  const errorFor = (...keys: string[]): Promise<Failure | undefined> =>
+    server.eval('return 0', keys.length, ...keys).then(() => undefined, classify);
   const names = Array.from({ length: PROBED_SLOTS }, (_, index) => probeName(root, String(index)));
   const refusal = await errorFor(...names);
   // A hash tag in the prefix gives all names one slot, so that a member runs the script too.
-  if (refusal === '' && prefix.includes('{') && (await hasOtherShards(server, names))) return 'member';
-  if (!isCrossSlot(refusal)) return refusal === '' ? 'single' : undefined;
+  if (!refusal && prefix.includes('{') && (await hasOtherShards(server, names))) return 'member';
+  if (refusal?.kind !== 'cross-slot') return refusal ? undefined : 'single';
   const errors = await Promise.all(names.map((name) => errorFor(name)));
-  return errors.some((error) => /^(?:MOVED|ASK)\b/.test(error)) ? 'member' : 'sharded';
+  return errors.some((error) => error && isRedirection(error)) ? 'member' : 'sharded';
 }
 
 /** A client adds no prefix to an argument. Each script has one key, because Valkey 9 fails after keys across slots. */
@@ -128,6 +129,6 @@ async function hasOtherShards(server: Server, names: readonly string[]): Promise
   const shards = /^cluster_size:(\d+)/m.exec(String(await server.cluster?.('INFO').catch(() => undefined)))?.[1];
   if (shards !== undefined) return Number(shards) > 1;
   // The user may not run CLUSTER.
-  const errors = await Promise.all(names.map((name) => server.eval(READ_ARGUMENT, 0, name).then(() => '', reasonOf)));
+  const errors = await Promise.all(names.map((name) => server.eval(READ_ARGUMENT, 0, name).then(() => '', textOf)));
   return errors.some((error) => error.includes('non local key'));
 }

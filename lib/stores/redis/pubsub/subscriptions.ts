@@ -1,7 +1,7 @@
 import { runInBackground, type Timers } from '../../../common/runtime.js';
 import { followLogin, reconnectAfterFailover, timeoutsForCopy } from '../node/connection.js';
 import { HangDetector } from '../node/hang-detector.js';
-import { isLoginError, isPermissionError, reasonOf } from '../node/node-errors.js';
+import { classify } from '../node/node-errors.js';
 import { ignoreFurtherSocketErrors } from '../node/socket-errors.js';
 import { keyPrefixOf, type RedisClient } from '../redis-client.js';
 
@@ -101,8 +101,8 @@ export class Subscriptions {
       },
       // Without a subscription, waiting callers poll. After a lost connection, `ready` subscribes again.
       (error: unknown) => {
-        const reason = reasonOf(error);
-        if (isPermissionError(reason)) this.onDenied(reason);
+        const { reason, kind } = classify(error);
+        if (kind === 'permission') this.onDenied(reason);
       },
     );
   }
@@ -121,9 +121,9 @@ export class Subscriptions {
     else client.on('-node', this.#followCluster);
     this.#stopReconnecting = reconnectAfterFailover(subscriber);
     subscriber.on('error', (error: unknown) => {
-      const reason = reasonOf(error);
+      const { reason, kind } = classify(error);
       // In all other cases, the connection for lock commands reports the same error.
-      if (isLoginError(reason) && client.status === 'ready') this.onDenied(`${NEW_LOGIN_REFUSED} (${reason})`);
+      if (kind === 'login' && client.status === 'ready') this.onDenied(`${NEW_LOGIN_REFUSED} (${reason})`);
     });
     subscriber.on('message', (channel: string, message: string) => this.#listeners.get(channel)?.(message));
     subscriber.on('close', () => this.#confirmed.clear());

@@ -1,7 +1,8 @@
 import { describeFailures, LockOptionsError, LockUnavailableError, type NodeFailure } from '../../../common/errors.js';
-import { failureOf } from '../../../common/failure.js';
+import { FailureError } from '../../../common/failure.js';
+import { toNodeFailure } from '../../../common/node-failure.js';
 import type { KeyPage, KeyQuery, KeyState } from '../../lock-store.js';
-import { toNodeFailure, reasonOf } from '../node/node-errors.js';
+import { classify } from '../node/node-errors.js';
 import { QuorumRead, type KeyView } from './quorum-read.js';
 import type { NodeGroup } from './quorum-request.js';
 
@@ -57,12 +58,12 @@ export class LockListing {
       // The cursor contains all keys that don't fit into the page, and must stay short.
       if (batch.keys.length > room + MIN_SCAN_COUNT) batch = await node.scan!(prefix, from, MIN_SCAN_COUNT);
       const doubt = this.group.doubtAbout(node);
-      if (doubt !== undefined) throw new Error(doubt);
+      if (doubt !== undefined) throw new FailureError(doubt);
       progress.found = [...new Set(batch.keys)];
       progress.scan = batch.cursor === '' ? null : batch.cursor;
     } catch (error) {
       if (error instanceof LockOptionsError) throw error;
-      this.#failures.push(toNodeFailure(node.name, reasonOf(error), failureOf(error).blockedMs));
+      this.#failures.push(toNodeFailure(node.name, classify(error)));
       progress.skipped.push(progress.node);
       goToNextNode(progress);
       if (nodes.length - progress.skipped.length < quorum) throw listingFailed(prefix, this.#failures);

@@ -1,11 +1,12 @@
 import { RENEWALS_PER_TTL } from '../../../common/deadline.js';
 import { LockUnavailableError, type NodeFailure } from '../../../common/errors.js';
+import type { Failure } from '../../../common/failure.js';
+import { toNodeFailure } from '../../../common/node-failure.js';
 import type { RenewalRequest } from '../../lock-store.js';
 import { answerRenewal } from '../../support/answer-renewal.js';
 import { fenceName, lockName } from '../node/key-names.js';
 import type { LockNode, RenewalBatch, BatchRenewalHandler, NodeRequest } from '../node/lock-node.js';
 import { FENCE_RETENTION_MS } from '../node/lua.js';
-import { toNodeFailure } from '../node/node-errors.js';
 import { MajorityVote, type NodeGroup } from './quorum-request.js';
 
 /** Renews one lock. Once a majority has renewed it, the nodes that lost the lock get it back. */
@@ -81,9 +82,9 @@ export class BatchRenewal implements BatchRenewalHandler {
     }
   }
 
-  onFailure({ name }: LockNode, reason: string, blockedMs?: number): void {
+  onFailure({ name }: LockNode, failure: Failure): void {
     const { nodes, quorum } = this.group;
-    this.#failures.push(toNodeFailure(name, reason, blockedMs));
+    this.#failures.push(toNodeFailure(name, failure));
     // Report it once: when this failure makes a majority impossible.
     if (this.#failures.length !== nodes.length - quorum + 1) return;
     for (const lock of this.locks) lock.renewalFailed(new LockUnavailableError(lock.key, this.#failures));

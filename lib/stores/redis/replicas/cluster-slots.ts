@@ -1,3 +1,4 @@
+import { FailureError } from '../../../common/failure.js';
 import { withTimeout } from '../../../common/promises.js';
 import type { Timers } from '../../../common/runtime.js';
 import { addressOf, serversOf, type RedisClient, type Server } from '../redis-client.js';
@@ -26,8 +27,6 @@ interface ClusterClient {
   /** Only in ioredis: applies its option `natMap` to an address that the Cluster announces. */
   natMapper?(announced: object): object;
 }
-
-export const NO_SERVER_FOR_SLOT = 'CLUSTERDOWN No server has the slot of this key';
 
 /** Returns the address to which the client of a Cluster sends the commands for this slot. */
 export function addressOfSlot(client: RedisClient, slot: number): string | undefined {
@@ -59,5 +58,6 @@ export async function followMovedSlots(client: RedisClient, limitMs: number, tim
   // An update opens new connections, which is too expensive for each call.
   if (!hasMoved && serversOf(client).length === primaries.size) return;
   await withTimeout(new Promise<void>((resolve) => cluster.refreshSlotsCache?.(resolve)), limitMs, timers);
-  if (serversOf(client).length < Math.max(1, primaries.size)) throw new Error('not connected to all of its primaries');
+  if (serversOf(client).length < Math.max(1, primaries.size))
+    throw new FailureError({ reason: 'not connected to all of its primaries' });
 }

@@ -1,13 +1,14 @@
 import { randomUUID } from 'node:crypto';
 import { BlockRetries } from '../../../common/block-retries.js';
+import { FailureError } from '../../../common/failure.js';
 import type { Timers } from '../../../common/runtime.js';
 import type { ReplicaHealth } from '../../lock-store.js';
 import { awaitReply } from '../node/connection-problems.js';
 import { timeoutsForCopy } from '../node/connection.js';
 import { probeName } from '../node/key-names.js';
-import { reasonOf } from '../node/node-errors.js';
+import { classify, isRedirection, NO_SERVER_FOR_SLOT } from '../node/node-errors.js';
 import { keyPrefixOf, type RedisClient, type Server } from '../redis-client.js';
-import { NO_SERVER_FOR_SLOT, serverAt } from './cluster-slots.js';
+import { serverAt } from './cluster-slots.js';
 import { tooFewReplicas, WaitConnection, type WaitingClient, type Write } from './wait-connection.js';
 
 export interface PrimarySettings {
@@ -111,7 +112,7 @@ export class Primary {
     if (this.settings.replicas === 0) return counted;
     const probed = this.probe(timeoutMs).catch((error: unknown) => {
       // The slot of the probe is moving. The replicas have answered, or the error would be about them.
-      if (!this.client.isCluster || !/^(?:ASK|MOVED) /.test(reasonOf(error))) throw error;
+      if (!this.client.isCluster || !isRedirection(classify(error))) throw error;
     });
     await Promise.all([probed, this.#writes.open()]).finally(() => counted);
     if (this.missingReason === undefined) return;
@@ -160,13 +161,13 @@ export class Primary {
     if (this.missingReason !== undefined) return;
     this.missingReason = this.address === '' ? error.message : `on its primary ${this.address}, ${error.message}`;
     this.listener.replicasMissing(this.missingReason);
-    this.#writes.fail(new Error(this.missingReason));
-    this.#checks.fail(new Error(this.missingReason));
+    this.#writes.fail(new FailureError({ reason: this.missingReason }));
+    this.#checks.fail(new FailureError({ reason: this.missingReason }));
   }
 
   #server(): Server {
     const server = serverAt(this.client, this.address);
-    if (!server) throw new Error(NO_SERVER_FOR_SLOT);
+    if (!server) throw new FailureError(NO_SERVER_FOR_SLOT);
     return server;
   }
 
@@ -190,6 +191,6 @@ export class Primary {
     if (!settings.own) settings.warn(STILL_ON_OLD_PRIMARY);
     else if (client.status === 'ready' && !this.#checks.isClosed) client.disconnect(true);
     // Acknowledgments on this connection would say nothing about the writes of the client.
-    throw new Error('its client was connected to a primary that has been replaced');
+    throw new FailureError({ reason: 'its client was connected to a primary that has been replaced' });
   }
 }

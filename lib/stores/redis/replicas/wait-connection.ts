@@ -1,10 +1,10 @@
 import { BlockRetries } from '../../../common/block-retries.js';
-import { FailureError } from '../../../common/failure.js';
+import { FailureError, type Failure } from '../../../common/failure.js';
 import { withTimeout } from '../../../common/promises.js';
 import { runInBackground, type Timers } from '../../../common/runtime.js';
 import { ServerTimeout } from '../../../common/server-timeout.js';
 import type { ScriptCall } from '../node/lock-scripts.js';
-import { CONNECTION_LOST, isClientTimeout, isPermissionError, reasonOf } from '../node/node-errors.js';
+import { classify, CONNECTION_LOST, isClientTimeout, textOf } from '../node/node-errors.js';
 import { unexpectedReply } from '../node/reply-parser.js';
 import { ignoreFurtherSocketErrors } from '../node/socket-errors.js';
 import type { RedisClient } from '../redis-client.js';
@@ -95,7 +95,7 @@ export class WaitConnection {
 
   /** Resolves with the reply to the write when enough replicas have it. Rejects with the reason otherwise. */
   replicate(write: Write, timeoutMs: number): Promise<unknown> {
-    if (this.#state === 'closed') return Promise.reject(new Error(CONNECTION_LOST));
+    if (this.#state === 'closed') return Promise.reject(new FailureError(CONNECTION_LOST));
     const limitMs = ROUNDS_PER_WRITE * timeoutMs;
     let timeout: ServerTimeout;
     return new Promise((resolve, reject) => {
@@ -111,7 +111,7 @@ export class WaitConnection {
   }
 
   /** Ends the present connection. The next round opens one to the server that the address leads to then. */
-  disconnect(error = new Error(CONNECTION_LOST)): void {
+  disconnect(error: Error = new FailureError(CONNECTION_LOST)): void {
     const connection = this.#connection;
     if (!connection) return;
     this.#connection = undefined;
@@ -126,7 +126,7 @@ export class WaitConnection {
   }
 
   close(): void {
-    this.fail(new Error(CONNECTION_LOST));
+    this.fail(new FailureError(CONNECTION_LOST));
     this.#state = 'closed';
     this.disconnect();
   }
@@ -161,11 +161,11 @@ export class WaitConnection {
       round.map(async ({ write }) => client.eval(write.text, write.keyCount, ...write.args)),
     );
     const waited = client.wait(replicas, Math.ceil(timeoutMs)).catch((error: unknown) => {
-      throw new Error(describeWaitError(reasonOf(error)));
+      throw new FailureError(toWaitFailure(error));
     });
     const cancelTimer = this.timers.start(onSlow, SLOW_MS);
     const count = await this.#await(waited, timeoutMs + ROUND_GRACE_MS, connection.onEnd).finally(cancelTimer);
-    if (!/^\d+$/.test(String(count))) throw new Error(unexpectedReply(count));
+    if (!/^\d+$/.test(String(count))) throw new FailureError(unexpectedReply(count));
     if (Number(count) < replicas) {
       const error = tooFewReplicas(replicas, `within ${Math.round(timeoutMs)} ms`);
       onMissing(error);
@@ -179,7 +179,7 @@ export class WaitConnection {
 
   /** Returns the present connection, or a new one. */
   #connect(): Connection {
-    if (this.#state === 'closed') throw new Error(CONNECTION_LOST);
+    if (this.#state === 'closed') throw new FailureError(CONNECTION_LOST);
     if (this.#connection) return this.#connection;
     const client = runInBackground(() => this.settings.duplicate(SINGLE_CONNECTION));
     const end = (error?: Error): void => {
@@ -205,7 +205,7 @@ export class WaitConnection {
         await connection.ready;
         return connection;
       } catch (error) {
-        if (!isClientTimeout(reasonOf(error)) || !retries.take()) throw error;
+        if (!isClientTimeout(classify(error)) || !retries.take()) throw error;
       }
     }
   }
@@ -223,17 +223,32 @@ export class WaitConnection {
 
 export function tooFewReplicas(replicas: number, detail: string): Error {
   const missing = replicas === 1 ? 'no replica has' : `fewer than ${replicas} replicas have`;
-  return new Error(
-    `${missing} acknowledged a write ${detail}, which the option \`replicas\` requires. INFO replication lists the replicas. For a server that is meant to have none, set the option to 0`,
-  );
+  return new FailureError({
+    reason: `${missing} acknowledged a write ${detail}, which the option \`replicas\` requires. INFO replication lists the replicas. For a server that is meant to have none, set the option to 0`,
+  });
 }
 
 const UNSUPPORTED = /unknown command|not supported|unsupported|not allowed/i;
 
-/** The first two reasons begin like the errors of Redis, so that they count as permanent. */
-function describeWaitError(reason: string): string {
-  if (isPermissionError(reason))
-    return 'NOPERM its user may not use WAIT, which the option `replicas` needs: add +wait';
-  if (!UNSUPPORTED.test(reason)) return `WAIT failed, which the option \`replicas\` needs: ${reason}`;
-  return 'ERR unknown command: it does not offer WAIT, which the option `replicas` needs: use another server, or remove the option';
+function toWaitFailure(error: unknown): Failure {
+  const { reason, kind } = classify(error);
+  if (kind === 'permission')
+    return {
+      reason: 'NOPERM its user may not use WAIT, which the option `replicas` needs: add +wait',
+      kind,
+      serverCode: 'NOPERM',
+    };
+  if (UNSUPPORTED.test(textOf(error))) {
+    return {
+      reason:
+        'ERR unknown command: it does not offer WAIT, which the option `replicas` needs: use another server, or remove the option',
+      kind: 'permanent',
+      serverCode: 'ERR',
+    };
+  }
+  return {
+    reason: `WAIT failed, which the option \`replicas\` needs: ${reason}`,
+    kind: kind === 'certificate' ? kind : 'temporary',
+    serverCode: 'WAIT',
+  };
 }

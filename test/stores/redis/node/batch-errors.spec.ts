@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { LockScripts } from '../../../../lib/stores/redis/node/lock-scripts.js';
 import { FENCE_RETENTION_MS } from '../../../../lib/stores/redis/node/lua.js';
-import { reasonOf } from '../../../../lib/stores/redis/node/node-errors.js';
+import { textOf } from '../../../../lib/stores/redis/node/node-errors.js';
 import { onTestFinished } from '../../../support/on-test-finished.js';
 import { setUpRedisNodes } from '../../../support/servers/redis-fixture.js';
 
@@ -23,7 +23,7 @@ describe.each([
   ['Redis 6.2', '@user_script: 12: -'],
 ])('A batch with the errors of %s', (_, prefix) => {
   it('fails as a whole on a replica, so that the client looks for the new primary', async () => {
-    expect(await runBatchWithError(`${prefix}READONLY replica`).catch(reasonOf)).toBe('READONLY replica');
+    expect(await runBatchWithError(`${prefix}READONLY replica`).catch(textOf)).toBe('READONLY replica');
   });
 
   it('returns another error for each request, and begins it with its code', async () => {

@@ -109,7 +109,7 @@ describe('The lock scripts on a real server', () => {
     const refused = await new Promise((resolve, reject) =>
       node.renewMany!(renewals, SLOW, {
         onRenewed: (_, places) => resolve(places),
-        onFailure: (_, why) => reject(new Error(why)),
+        onFailure: (_, { reason }) => reject(new Error(reason)),
       }),
     );
     expect(refused).toEqual([1, 3, 4]);

@@ -276,7 +276,7 @@ describe('RedisNode', () => {
       node.send(
         acquire('b'),
         SLOW,
-        { onReply: resolve, onLateReply: resolve, onFailure: (_, why) => resolve(why) },
+        { onReply: resolve, onLateReply: resolve, onFailure: (_, { reason }) => resolve(reason) },
         true,
       ),
     );

@@ -4,7 +4,7 @@ import { Redis } from 'ioredis';
 import { clusterIdentityCheck } from '../../../../lib/cli/redis-nodes.js';
 import { toIoredisOptions } from '../../../../lib/stores/redis/ioredis-options.js';
 import { parseNode } from '../../../../lib/stores/redis/node-address.js';
-import { reasonOf, withConnectionHint } from '../../../../lib/stores/redis/node/node-errors.js';
+import { classify, withConnectionHint } from '../../../../lib/stores/redis/node/node-errors.js';
 import type { RedisNodeEntry } from '../../../../lib/stores/redis/redis-client.js';
 import { PHRASES } from '../../../support/phrases.js';
 
@@ -101,9 +101,11 @@ describe('A setting of a Redis connection', () => {
   });
 
   it('is suggested if a client looks up only IPv4 addresses', () => {
-    expect(withConnectionHint(`getaddrinfo ENOTFOUND ${host}`, { family: 4 })).toContain('`family`');
-    expect(withConnectionHint(`getaddrinfo ENOTFOUND ${host}`, { family: 0 })).not.toContain('`family`');
-    expect(reasonOf(new AggregateError([new Error('connect ECONNREFUSED ::1:6379')]))).toContain('ECONNREFUSED');
+    expect(withConnectionHint(classify(`getaddrinfo ENOTFOUND ${host}`), { family: 4 }).reason).toContain('`family`');
+    expect(withConnectionHint(classify(`getaddrinfo ENOTFOUND ${host}`), { family: 0 }).reason).not.toContain(
+      '`family`',
+    );
+    expect(classify(new AggregateError([new Error('connect ECONNREFUSED ::1:6379')])).reason).toContain('ECONNREFUSED');
   });
 });
 

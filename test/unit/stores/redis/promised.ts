@@ -1,4 +1,5 @@
 import type { LockNode, NodeReply, NodeRequest } from '../../../../lib/stores/redis/node/lock-node.js';
+import { classify } from '../../../../lib/stores/redis/node/node-errors.js';
 
 type OnLateReply = (reply: NodeReply) => void;
 
@@ -12,7 +13,7 @@ export function ask(
   return new Promise((resolve, reject) => {
     node.send(request, timeoutMs, {
       onReply: (_, reply) => resolve(reply),
-      onFailure: (_, reason) => reject(new Error(reason)),
+      onFailure: (_, { reason }) => reject(new Error(reason)),
       onLateReply: (_, reply) => onLateReply(reply),
     });
   });
@@ -28,7 +29,7 @@ export function promisedNode(
     send(request, timeoutMs, handler) {
       send(request, timeoutMs, (reply) => handler.onLateReply(node, reply)).then(
         (reply) => handler.onReply(node, reply),
-        (error: unknown) => handler.onFailure(node, (error as Error).message),
+        (error: unknown) => handler.onFailure(node, classify(error)),
       );
     },
     close: async () => undefined,

@@ -107,7 +107,7 @@ describe('RedlockStore', () => {
 
   it('counts only the releases of nodes that are in doubt, and reports these nodes as down', async () => {
     await grant('x');
-    store.screenReplies((node) => ((node as LockNode).name === 'n0' ? undefined : 'replaced'));
+    store.screenReplies((node) => ((node as LockNode).name === 'n0' ? undefined : { reason: 'replaced' }));
     await expect(store.acquire('b', 'x', TTL_MS)).rejects.toBeInstanceOf(LockUnavailableError);
     await expect(store.renew('a', 'x', TTL_MS)).rejects.toBeInstanceOf(LockUnavailableError);
     await expect(store.release('a', 'y')).rejects.toBeInstanceOf(LockUnavailableError);
@@ -336,7 +336,7 @@ describe('RedlockStore on a single node with a queue', () => {
       name: 'n',
       send: (request, _timeoutMs, handler) => {
         sent.push(request);
-        if (request.verb === 'queue') queueMicrotask(() => handler.onFailure(node, 'no answer'));
+        if (request.verb === 'queue') queueMicrotask(() => handler.onFailure(node, { reason: 'no answer' }));
       },
       handOffs: {
         listen: () => () => undefined,

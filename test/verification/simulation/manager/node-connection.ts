@@ -105,7 +105,7 @@ export class NodeConnection implements LockNode {
   send(request: NodeRequest, timeoutMs: number, handler: ReplyHandler, failIfHanging = false): void {
     if (this.link.isDisconnected || (failIfHanging && this.#isHanging)) {
       this.#releases.requestNotSent(request);
-      return queueMicrotask(() => handler.onFailure(this, 'not connected'));
+      return queueMicrotask(() => handler.onFailure(this, { reason: 'not connected' }));
     }
     const call = this.#startCall({ request, timeoutMs, handler });
     this.link.send(
@@ -123,7 +123,7 @@ export class NodeConnection implements LockNode {
     failIfHanging = false,
   ): void {
     if (this.link.isDisconnected || (failIfHanging && this.#isHanging)) {
-      return queueMicrotask(() => handler.onFailure(this, 'not connected'));
+      return queueMicrotask(() => handler.onFailure(this, { reason: 'not connected' }));
     }
     const call = this.#startCall({ timeoutMs, handler });
     const serve = (): number[] =>
@@ -176,7 +176,7 @@ export class NodeConnection implements LockNode {
       for (const { cancelTimeout, request, timedOut, handler } of this.#calls) {
         cancelTimeout();
         if (request) this.#releases.requestNotAnswered(request);
-        if (!timedOut) handler.onFailure(this, 'connection lost');
+        if (!timedOut) handler.onFailure(this, { reason: 'connection lost' });
       }
       this.#calls.clear();
     });
@@ -202,7 +202,7 @@ export class NodeConnection implements LockNode {
     call.cancelTimeout = this.process.timers.start(() => {
       call.timedOut = true;
       this.#isHanging = true;
-      call.handler.onFailure(this, 'no answer in time');
+      call.handler.onFailure(this, { reason: 'no answer in time' });
     }, call.timeoutMs);
     return call;
   }

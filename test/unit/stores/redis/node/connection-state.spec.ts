@@ -53,6 +53,7 @@ describe('A connection', () => {
     expect(state.disconnection.reason).not.toContain('ETIMEDOUT');
     for (let timeouts = 0; timeouts < 4; timeouts++) timeOut();
     expect(state.disconnection).toEqual({
+      kind: 'socket-timeout',
       reason: expect.stringMatching(/^not connected \(connect ETIMEDOUT, and [^,]* 3000 ms\)$/),
       blockedMs: 3000,
     });

@@ -1,10 +1,10 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { EventEmitter } from 'node:events';
 import { DEFAULTS } from '../../../../../lib/stores/redis/node/connection.js';
-import { CONNECTION_LOST } from '../../../../../lib/stores/redis/node/node-errors.js';
+import { CONNECTION_LOST, NO_SERVER_FOR_SLOT } from '../../../../../lib/stores/redis/node/node-errors.js';
 import { adaptNodeRedis } from '../../../../../lib/stores/redis/node/node-redis-client.js';
 import { addressOf, serversOf, type NodeRedisClient } from '../../../../../lib/stores/redis/redis-client.js';
-import { addressOfSlot, NO_SERVER_FOR_SLOT } from '../../../../../lib/stores/redis/replicas/cluster-slots.js';
+import { addressOfSlot } from '../../../../../lib/stores/redis/replicas/cluster-slots.js';
 import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
 
 const DISCOVERY_MS = 500;
@@ -123,7 +123,7 @@ describe('A Cluster with node-redis', () => {
   it('reports why it cannot connect, refuses commands, and gets ready when a server is back', async () => {
     const { runtime, servers, client, events, clientInUse } = await open(1);
     expect([client.status, ...events]).toEqual(['connecting', REFUSED]);
-    await expect(clientInUse()).rejects.toThrow(CONNECTION_LOST);
+    await expect(clientInUse()).rejects.toThrow(CONNECTION_LOST.reason);
     servers.down.clear();
     await runtime.advance(DISCOVERY_MS);
     expect([client.status, await clientInUse()]).toEqual(['ready', 1]);
@@ -220,8 +220,8 @@ describe('A Cluster with node-redis', () => {
   });
 
   it.each([
-    [new TypeError('no master'), NO_SERVER_FOR_SLOT, 1],
-    [Object.assign(new Error('reset'), { code: 'ECONNRESET' }), CONNECTION_LOST, 1],
+    [new TypeError('no master'), NO_SERVER_FOR_SLOT.reason, 1],
+    [Object.assign(new Error('reset'), { code: 'ECONNRESET' }), CONNECTION_LOST.reason, 1],
     [new Error('OOM'), 'OOM', 1],
     [new Error('CLUSTERDOWN Hash slot not served'), 'CLUSTERDOWN Hash slot not served', 2],
   ])('translates %s, and looks for the slots only if a server has left', async (error, reason, clients) => {

@@ -45,7 +45,7 @@ describe('A connection with node-redis', () => {
     await expect(connection.eval('return 0', 0)).rejects.toBe(server.reply);
     expect(clients[0]!.destroy).toHaveBeenCalled();
     server.reply = '';
-    await expect(connection.eval('return 0', 0)).rejects.toThrow(CONNECTION_LOST);
+    await expect(connection.eval('return 0', 0)).rejects.toThrow(CONNECTION_LOST.reason);
     await runtime.advance(1000);
     expect([clients.length, connection.status]).toEqual([2, 'ready']);
   });

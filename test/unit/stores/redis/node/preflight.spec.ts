@@ -65,7 +65,7 @@ describe('The check of a node', () => {
     second.client.fields = fields;
     await second.client.reconnect();
     await runtime.advance(0);
-    expect([first.check.error, second.check.error]).toEqual([undefined, expect.any(String)]);
+    expect([first.check.error, second.check.error]).toEqual([undefined, { reason: expect.any(String) }]);
     expect(log).toHaveBeenCalledTimes(1);
   });
 
@@ -76,7 +76,7 @@ describe('The check of a node', () => {
     client.refusals = [];
     check.recheck();
     await runtime.advance(1000);
-    expect(check.error).toContain('TIME');
+    expect(check.error).toMatchObject({ reason: expect.stringContaining('TIME'), kind: 'permanent' });
     check.recheck();
     await runtime.advance(0);
     expect(check.error).toBeUndefined();

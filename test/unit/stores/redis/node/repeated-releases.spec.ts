@@ -1,5 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import type { NodeRequest, NodeVerb } from '../../../../../lib/stores/redis/node/lock-node.js';
+import { classify } from '../../../../../lib/stores/redis/node/node-errors.js';
 import { RepeatedReleases } from '../../../../../lib/stores/redis/node/repeated-releases.js';
 import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
 
@@ -16,7 +17,7 @@ function setUp(refusal?: string) {
   const releases: RepeatedReleases = new RepeatedReleases((release) => {
     sent.push(`${release.verb} ${release.owner}`);
     releases.requestSent(release);
-    if (refusal) releases.requestFailed(release, refusal);
+    if (refusal) releases.requestFailed(release, classify(refusal));
   }, runtime.timers);
   const sentBy = (event: 'repeatOwed' | 'primaryChanged'): string[] => {
     releases[event]();
@@ -86,8 +87,8 @@ describe('Releases that a node refuses', () => {
   it('are repeated if the refusal ends by itself', async () => {
     const { runtime, sent, releases } = setUp();
     for (const verb of ['release', 'unshare', 'undo', 'leave', 'acquire', 'renew'] as const) {
-      releases.requestFailed(request(verb), TRYAGAIN);
-      releases.requestFailed(request(verb), 'NOPERM no permissions');
+      releases.requestFailed(request(verb), classify(TRYAGAIN));
+      releases.requestFailed(request(verb), classify('NOPERM no permissions'));
     }
     await runtime.advance(1000);
     expect(sent).toEqual(['release o', 'unshare o', 'undo o', 'leave o']);
@@ -95,7 +96,7 @@ describe('Releases that a node refuses', () => {
 
   it('are given up after about a minute', async () => {
     const { runtime, releases } = setUp(TRYAGAIN);
-    releases.requestFailed(request('release'), TRYAGAIN);
+    releases.requestFailed(request('release'), classify(TRYAGAIN));
     await runtime.advance(50_000);
     expect(runtime.pendingTimers).toBe(1);
     await runtime.advance(20_000);
@@ -104,8 +105,8 @@ describe('Releases that a node refuses', () => {
 
   it('have room among many failed attempts', async () => {
     const { runtime, sent, releases } = setUp();
-    for (let attempts = 0; attempts < 5000; attempts++) releases.requestFailed(request('undo'), TRYAGAIN);
-    releases.requestFailed(request('release'), TRYAGAIN);
+    for (let attempts = 0; attempts < 5000; attempts++) releases.requestFailed(request('undo'), classify(TRYAGAIN));
+    releases.requestFailed(request('release'), classify(TRYAGAIN));
     await runtime.advance(1000);
     expect(sent).toContain('release o');
     expect(sent.length).toBeLessThan(100);
@@ -113,9 +114,9 @@ describe('Releases that a node refuses', () => {
 
   it('leave no timer after the node is closed', () => {
     const { runtime, releases } = setUp();
-    releases.requestFailed(request('release'), TRYAGAIN);
+    releases.requestFailed(request('release'), classify(TRYAGAIN));
     releases.close();
-    releases.requestFailed(request('release'), TRYAGAIN);
+    releases.requestFailed(request('release'), classify(TRYAGAIN));
     expect(runtime.pendingTimers).toBe(0);
   });
 });

@@ -142,12 +142,12 @@ describe('ReplyParser', () => {
     expect(plain.parse(request(verb), reply)).toEqual(meaning);
     expect(plain.parse(request(verb), asBuffers(reply))).toEqual(meaning);
     expect(withText.parse(request(verb), asText(reply))).toEqual(meaning);
-    expect(plain.parse(request(verb), asText(reply))).toEqual(expect.any(String));
+    expect(plain.parse(request(verb), asText(reply))).toEqual({ reason: expect.any(String) });
   });
 
   it.each(INVALID)('rejects what no script returns for %s: %j', (verb, reply) => {
-    expect(plain.parse(request(verb), reply)).toBe(unexpectedReply(reply));
-    expect(withText.parse(request(verb), asText(reply))).toEqual(expect.any(String));
+    expect(plain.parse(request(verb), reply)).toEqual(unexpectedReply(reply));
+    expect(withText.parse(request(verb), asText(reply))).toEqual({ reason: expect.any(String) });
   });
 
   it('accepts a text as a number only in the format of Redis', () => {
@@ -164,8 +164,8 @@ describe('ReplyParser', () => {
   it('rejects the reply of a quarantine from a node without one', () => {
     const parser = new ReplyParser({}, 0);
     expect(parser.parse(request('ping'), [0, NOW_US])).toMatchObject(yes(0));
-    expect(parser.parse(request('ping'), [5, NOW_US])).toBe(unexpectedReply([5, NOW_US]));
-    expect(parser.parse(request('acquire'), [2, 5])).toBe(unexpectedReply([2, 5]));
+    expect(parser.parse(request('ping'), [5, NOW_US])).toEqual(unexpectedReply([5, NOW_US]));
+    expect(parser.parse(request('acquire'), [2, 5])).toEqual(unexpectedReply([2, 5]));
   });
 
   it('accepts no other reply as a grant, a renewal or a release', () => {
@@ -178,7 +178,7 @@ describe('ReplyParser', () => {
       fc.property(fc.oneof(anything, fc.double(), fc.maxSafeInteger(), near), (reply) => {
         const granted = VERBS.filter((verb) => {
           const parsed = plain.parse(request(verb), reply);
-          return typeof parsed !== 'string' && parsed.status === 'yes' && !parsed.state;
+          return 'status' in parsed && parsed.status === 'yes' && !parsed.state;
         });
         const expected = VERBS.filter((verb) => {
           if (verb === 'acquire' || verb === 'queue') return isInteger(reply, PROPOSAL);
@@ -202,7 +202,7 @@ describe('ReplyParser', () => {
     it('reads each reply, and the error of a single request', () => {
       expect(plain.parseBatch(requests, [PROPOSAL, [0, 0]])).toEqual([yes(PROPOSAL), no(0)]);
       expect(plain.parseBatch(requests, [[-1, 'ERR Error running script: -OOM no memory'], 0])).toEqual([
-        'OOM no memory',
+        expect.objectContaining({ reason: 'OOM no memory' }),
         yes(0),
       ]);
     });
@@ -214,7 +214,7 @@ describe('ReplyParser', () => {
       ['an error without a message', [PROPOSAL, [-1, 5]]],
       ['a text', 'OK'],
     ])('rejects the whole reply with %s', (_, reply) => {
-      expect(plain.parseBatch(requests, reply)).toEqual(expect.any(String));
+      expect(plain.parseBatch(requests, reply)).toEqual({ reason: expect.any(String) });
     });
   });
 
@@ -229,7 +229,7 @@ describe('ReplyParser', () => {
     it.each([[[]], [[3]], [[1, 0]], [[1, 1]], [[-1]], [['0']], [[0, null]], [0], [2], ['OK'], [null]])(
       'rejects %j',
       (reply) => {
-        expect(plain.parseRenewals(3, reply)).toBe(unexpectedReply(reply));
+        expect(plain.parseRenewals(3, reply)).toEqual(unexpectedReply(reply));
       },
     );
   });
@@ -238,7 +238,7 @@ describe('ReplyParser', () => {
 describe('The reason for an unexpected reply', () => {
   it('mentions a transaction', () => {
     for (const reply of ['QUEUED', Buffer.from('QUEUED')])
-      expect(unexpectedReply(reply)).toContain('transaction (MULTI)');
+      expect(unexpectedReply(reply).reason).toContain('transaction (MULTI)');
   });
 
   it.each<[unknown, string]>([
@@ -252,6 +252,6 @@ describe('The reason for an unexpected reply', () => {
     [Number.NaN, '(NaN)'],
     [10n ** 100n, '(100000000000000000000000)'],
   ])('describes the reply without its contents: %s', (reply, shown) => {
-    expect(unexpectedReply(reply)).toContain(`unexpected reply ${shown} to a lock command`);
+    expect(unexpectedReply(reply).reason).toContain(`unexpected reply ${shown} to a lock command`);
   });
 });

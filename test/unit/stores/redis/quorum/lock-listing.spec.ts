@@ -42,7 +42,7 @@ describe('LockListing', () => {
   it('rejects instead of listing nothing if a majority of the nodes is in doubt', async () => {
     const group = new NodeGroup([node('n0', HELD), node('n1', HELD), node('n2', HELD)], 1000, { wall: () => 0 });
     for (const each of group.nodes) each.scan = async () => ({ keys: [], cursor: '' });
-    group.screenReplies(({ name }) => (name === 'n2' ? undefined : 'replaced'));
+    group.screenReplies(({ name }) => (name === 'n2' ? undefined : { reason: 'replaced' }));
     await expect(new LockListing(group).page({ prefix: '', limit: 10 })).rejects.toBeInstanceOf(LockUnavailableError);
   });
 

@@ -20,7 +20,7 @@ function openStore(count: number): { store: RedlockStore; answer(index: number, 
   });
   const store = new RedlockStore(nodes, { nodeTimeoutMs: 50, quarantineMs: 0, log: () => undefined }, systemRuntime);
   const answer = (index: number, reply: Answer | NodeReply): void => {
-    if (reply === 'down') handlers[index]!.onFailure(nodes[index]!, 'down');
+    if (reply === 'down') handlers[index]!.onFailure(nodes[index]!, { reason: 'down' });
     else handlers[index]!.onReply(nodes[index]!, typeof reply === 'string' ? REPLIES[reply] : reply);
   };
   return { store, answer };

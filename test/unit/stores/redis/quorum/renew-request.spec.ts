@@ -2,6 +2,7 @@ import { beforeEach, describe, expect, it } from '@jest/globals';
 import { LockUnavailableError } from '../../../../../lib/common/errors.js';
 import type { RenewalRequest } from '../../../../../lib/stores/lock-store.js';
 import type { LockNode, RenewalBatch, BatchRenewalHandler } from '../../../../../lib/stores/redis/node/lock-node.js';
+import { classify } from '../../../../../lib/stores/redis/node/node-errors.js';
 import { BatchRenewal } from '../../../../../lib/stores/redis/quorum/renew-request.js';
 import { NodeGroup } from '../../../../../lib/stores/redis/quorum/quorum-request.js';
 
@@ -25,7 +26,7 @@ class ManualNode implements LockNode {
   }
 
   fail(reason: string): void {
-    this.#handler.onFailure(this, reason);
+    this.#handler.onFailure(this, classify(reason));
   }
 
   send(): never {
@@ -176,7 +177,7 @@ describe('BatchRenewal', () => {
   });
 
   it('does not count the replies of nodes that are in doubt', () => {
-    send().screenReplies(({ name }) => (name === 'a' ? undefined : 'replaced'));
+    send().screenReplies(({ name }) => (name === 'a' ? undefined : { reason: 'replaced' }));
     for (const node of nodes) node.reply([]);
     expect(locks[0].results).toEqual([expect.any(LockUnavailableError)]);
   });

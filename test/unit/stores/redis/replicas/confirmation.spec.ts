@@ -91,10 +91,10 @@ describe('The option `replicas`', () => {
     const node = {} as LockNode;
     const grant: NodeReply = { status: 'yes', token: 1 };
     const quarantine: NodeReply = { status: 'quarantined', remainingMs: 5 };
-    guarded.onFailure(node, 'no answer');
+    guarded.onFailure(node, { reason: 'no answer' });
     guarded.onLateReply(node, grant);
     guarded.onReply(node, quarantine);
-    expect(handler.onFailure.mock.calls).toEqual([[node, 'no answer']]);
+    expect(handler.onFailure.mock.calls).toEqual([[node, { reason: 'no answer' }]]);
     expect(handler.onLateReply.mock.calls).toEqual([[node, grant]]);
     expect(handler.onReply.mock.calls).toEqual([[node, quarantine]]);
   });

@@ -1,9 +1,9 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { pause } from '../../../../../lib/common/promises.js';
 import { lockName } from '../../../../../lib/stores/redis/node/key-names.js';
-import { CONNECTION_LOST } from '../../../../../lib/stores/redis/node/node-errors.js';
+import { CONNECTION_LOST, NO_SERVER_FOR_SLOT } from '../../../../../lib/stores/redis/node/node-errors.js';
 import type { RedisClient } from '../../../../../lib/stores/redis/redis-client.js';
-import { NO_SERVER_FOR_SLOT, slotOf } from '../../../../../lib/stores/redis/replicas/cluster-slots.js';
+import { slotOf } from '../../../../../lib/stores/redis/replicas/cluster-slots.js';
 import { Primaries } from '../../../../../lib/stores/redis/replicas/primaries.js';
 import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
 import { fakeIoredis, FakeIoredis } from '../../../../support/clients/fake-ioredis.js';
@@ -165,7 +165,7 @@ describe('The primaries of a Cluster', () => {
   it('confirm no write for a slot without a server, or whose server the client does not know', async () => {
     const { client, write } = await openCluster();
     client.addresses = [undefined, 'unknown:1'];
-    for (const key of [KEY_ON_EVEN, KEY_ON_ODD]) await expect(write(key)).rejects.toThrow(NO_SERVER_FOR_SLOT);
+    for (const key of [KEY_ON_EVEN, KEY_ON_ODD]) await expect(write(key)).rejects.toThrow(NO_SERVER_FOR_SLOT.reason);
   });
 
   it.each([
@@ -279,7 +279,7 @@ describe('The primaries of a Cluster', () => {
     const added = new Server('added');
     client.servers.push(added);
     client.addresses[1] = 'added:1';
-    await expect(write(KEY_ON_ODD)).rejects.toThrow(CONNECTION_LOST);
+    await expect(write(KEY_ON_ODD)).rejects.toThrow(CONNECTION_LOST.reason);
     expect(await primaries.check(TIMEOUT_MS)).toBeUndefined();
     primaries.releaseSent();
     expect([even, odd, added].map(({ openConnections }) => openConnections)).toEqual([0, 0, 0]);

@@ -151,6 +151,6 @@ describe('A write that waits for two replicas', () => {
     expect(outcomes).toEqual(['a failed']);
     const opened = connection.open();
     expect(clients).toHaveLength(1);
-    await expect(opened).rejects.toThrow(CONNECTION_LOST);
+    await expect(opened).rejects.toThrow(CONNECTION_LOST.reason);
   });
 });
