@@ -2,6 +2,13 @@ import { toPrintable } from './printable.js';
 
 const LONGEST_SHOWN = 80;
 const SERVER_URL = /\b(?!file:|webpack:)[a-z][a-z\d+]{0,19}:\/\/\S+/gi;
+/** It ends at its first quote if that ends a string of JSON, and no host follows it. */
+const URL_IN_JSON = /\b[a-z][a-z\d+]{0,19}:\/\/[^\s"]*(?:(?<!\\)(?="(?:[,}\]]|$)(?![^"]*@))|\S*)/gi;
+const CLOSING_PUNCTUATION = /['`)\]}>.,:]{0,4}$/;
+/** A segment of a path with this length can be a token, as in the URL of a webhook. */
+const LONG_SEGMENT = /\/[^/;&?#]{20,}/g;
+/** The query, the fragment, and parameters after another separator. */
+const PARAMETERS = /([;&?#]).*/;
 const PASSWORD_TO_END_OF_LINE = /((?:password|passwd|pwd)(?:\s*=|":)).*/gi;
 /** A short word after `Bearer` is no token, as in `Missing Bearer token`. */
 const LABELED_SECRET = /((?:password|secret): *|(?:secret|token)(?:=|": *")|Bearer (?=\S{16}))\S+/gi;
@@ -29,18 +36,24 @@ export function describeValue(value: unknown): string {
 
 /** Returns the message of an error from outside this module, without the credentials in it. */
 export function messageOf(error: unknown): string {
-  return redact(error instanceof Error ? error.message : describeThrown(error));
+  return redact(error instanceof Error ? error.message : describeThrown(error, withoutPaths));
 }
 
 /** Describes an error of the application with its stack. It keeps more text than `messageOf`, such as JSON and paths. */
 export function stackOf(error: unknown): string {
   const stack = isError(error) || lacksText(error) ? findError(error)?.stack : undefined;
-  return withoutPasswords(typeof stack === 'string' && stack !== '' ? stack : describeThrown(error));
+  const text = typeof stack === 'string' && stack !== '' ? stack : describeThrown(error, (part) => part);
+  return withoutPasswords(text, (word) => word.replace(URL_IN_JSON, withoutSecrets));
 }
 
-function withoutPasswords(text: string): string {
+function withoutPaths(text: string): string {
+  return withoutPasswords(text, withoutCredentials);
+}
+
+/** @param clean gets the text from a URL to the next space, if that can contain a secret */
+function withoutPasswords(text: string, clean: (word: string) => string): string {
   return text
-    .replace(SERVER_URL, (url) => (/[@=]/.test(url) ? withoutCredentials(url) : url))
+    .replace(SERVER_URL, (word) => (/[@=]/.test(word) ? clean(word) : word))
     .replace(PASSWORD_BEFORE_HOST, ':…@')
     .replace(PASSWORD_TO_END_OF_LINE, '$1…')
     .replace(LABELED_SECRET, '$1…');
@@ -58,14 +71,12 @@ function isError(value: unknown): value is Error {
 }
 
 /** Shows only the fields of a plain object that describe an error, because any other one can be a password. */
-function describeThrown(thrown: unknown): string {
+function describeThrown(thrown: unknown, clean: (text: string) => string): string {
   if (!lacksText(thrown)) return String(thrown);
   const inner = findError(thrown);
-  if (inner) return withoutPasswords(String(inner));
+  if (inner) return clean(String(inner));
   const parts = ERROR_FIELDS.map((name) => thrown[name]).filter((value) => ['string', 'number'].includes(typeof value));
-  return (
-    withoutPasswords(parts.join(': ')) || `an object with the fields { ${shorten(Object.keys(thrown).join(', '))} }`
-  );
+  return clean(parts.join(': ')) || `an object with the fields { ${shorten(Object.keys(thrown).join(', '))} }`;
 }
 
 /** Whether `String()` would throw, or say nothing about the value. */
@@ -99,10 +110,25 @@ export function describeParameter(name: string, url = ''): string {
   return /^[a-z][\w-]{0,39}$/i.test(name) ? `\`${name}\`` : 'a parameter';
 }
 
-/** Returns the scheme and the host, or `…` if the host isn't certain, because a password can contain any character. */
+/** Returns the scheme and the host, or `…` if the host isn't certain. */
 function withoutCredentials(address: string): string {
+  const url = parseIfCertain(address);
+  return url ? `${url.protocol}//${url.host}` : '…';
+}
+
+/** Like `withoutCredentials`, but keeps the short segments of the path, and the punctuation after the URL. */
+function withoutSecrets(text: string): string {
+  const end = text.search(CLOSING_PUNCTUATION);
+  const url = parseIfCertain(text.slice(0, end));
+  if (!url) return `…${text.slice(end)}`;
+  const withoutParameters = `${url.host}${url.pathname}${url.search}${url.hash}`.replace(PARAMETERS, '$1…');
+  return `${url.protocol}//${withoutParameters.replace(LONG_SEGMENT, '/…')}${text.slice(end)}`;
+}
+
+/** Returns undefined if the host isn't certain, because a password can contain any character. */
+function parseIfCertain(address: string): URL | undefined {
   const url = URL.canParse(address) ? new URL(address) : undefined;
   // An `@` after the host means that what looks like the host can be the beginning of a password.
-  if (!url?.host || hasPassword(address) || `${url.pathname}${url.search}${url.hash}`.includes('@')) return '…';
-  return `${url.protocol}//${url.host}`;
+  if (!url?.host || hasPassword(address) || `${url.pathname}${url.search}${url.hash}`.includes('@')) return undefined;
+  return url;
 }

@@ -47,7 +47,22 @@ it('A stack keeps its frames, but not the credentials in its message', () => {
 });
 
 it.each([
-  ['{"code":"quota","help":"https://shop.test/?key=secret"}', '{"code":"quota","help":"https://shop.test'],
+  ['{"code":"quota","help":"https://shop.test/?key=secret"}', '{"code":"quota","help":"https://shop.test/?…"}'],
+  ['s3://exports/day=3/part-1 is corrupt', 's3://exports/day=3/part-1 is corrupt'],
+  [
+    '{"url":"https://shop.test/orders?page=2","status":429,"by":"a@shop.test"}',
+    '{"url":"https://shop.test/orders?…","status":429,"by":"a@shop.test"}',
+  ],
+  ['["https://a.test/x?key=secret","amqp://shop:secret@b/y"]', '["https://a.test/x?…","amqp://b/y"]'],
+  ["Failed (at 'https://shop.test/orders?key=secret').", "Failed (at 'https://shop.test/orders?…')."],
+  ['https://shop.test/hooks/0123456789abcdefghij/send?wait=true', 'https://shop.test/hooks/…/send?…'],
+  ['https://shop.test/cart;session=secret/secret', 'https://shop.test/cart;…'],
+  ['sqlserver://db;key=secret', 'sqlserver://db;…'],
+  ['https://shop.test/back#key=secret', 'https://shop.test/back#…'],
+  ['https://shop.test/find?filter={"a":"b","key":"secret"}', 'https://shop.test/find?…}'],
+  ['{"url":"https://shop.test/find?a=\\",secret"}', '{"url":"https://shop.test/find?…}'],
+  ['No amqp://shop:12/secret@broker today', 'No … today'],
+  ['No amqp://shop:12",secret@broker today', 'No amqp://broker today'],
   ['No route to shop:secret@db:5432', 'No route to shop:…@db:5432'],
   ['Cannot load file:///app/node_modules/@shop/tax.js', 'Cannot load file:///app/node_modules/@shop/tax.js'],
   ['In webpack://app/node_modules/@shop/tax.js', 'In webpack://app/node_modules/@shop/tax.js'],
@@ -56,6 +71,11 @@ it.each([
   ["Command failed: psql host=db password='top secret'", 'Command failed: psql host=db password=…'],
 ])('A stack keeps the reason in %s', (message, shown) => {
   expect(stackOf(new Error(message)).split('\n')[0]).toBe(`Error: ${shown}`);
+});
+
+it('Only a stack keeps the path of a URL with a query', () => {
+  const thrown = { message: 'no https://shop.test/orders?key=secret' };
+  expect([stackOf(thrown), messageOf(thrown)]).toEqual(['no https://shop.test/orders?…', 'no https://shop.test']);
 });
 
 it('A thrown object with its own text keeps its cause to itself', () => {

@@ -1,6 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { toMs } from '../../../lib/common/duration.js';
 import { toKeys } from '../../../lib/common/lock-key.js';
+import { stackOf } from '../../../lib/common/redact.js';
 import { toDashboardSettings } from '../../../lib/dashboard/lock-dashboard.options.js';
 import { toLockSettings } from '../../../lib/locks/lock.options.js';
 import { readOwner } from '../../../lib/stores/support/owner.js';
@@ -35,6 +36,7 @@ const readers: [string, (text: string) => unknown][] = [
   ['the path of a dashboard', (text) => toDashboardSettings({ path: `/${text}`, allowUnguarded: true })],
   ['an owner', (text) => readOwner(text)],
   ['an owner with a prefix', (text) => readOwner(`host-1-${text}`)],
+  ['a URL in the error of a leader', (text) => stackOf(new Error(`https://host/?a=${text}`))],
   ['an error of a server', (text) => classify(new Error(text))],
   ['an error of a script', (text) => classify(new Error(`ERR Error running script ${text}`))],
 ];
