@@ -247,9 +247,16 @@ class LeaderLock extends ReentrantLock {
   /** Whether the error says only that this leadership has ended. */
   isAbortOrLoss(error: unknown): boolean {
     if (error instanceof LockLostError) return error.key === this.key;
-    if (!isAbortError(error)) return false;
-    // Node.js passes the reason of the signal as the cause. For a last save, that can be its own timeout.
-    return error.cause === undefined || error.cause === this.signal.reason || isAbortError(error.cause);
+    const { code, config, cause } = Object(error) as {
+      code?: unknown;
+      config?: { signal?: AbortSignal };
+      cause?: unknown;
+    };
+    const isFromAxios = code === 'ERR_CANCELED';
+    if (!isFromAxios && !isAbortError(error)) return false;
+    // Node.js passes the reason of the signal as the cause, and axios the signal. A last save can have its own timeout.
+    const reason: unknown = isFromAxios ? config?.signal?.reason : cause;
+    return reason === undefined || reason === this.signal.reason || isAbortError(reason);
   }
 }
 
