@@ -365,10 +365,13 @@ export class LockOptionsError extends LockError {
     value: unknown,
     /** What is wrong, and which value to give instead. */
     remedy: string,
+    /** Replaces the option and its value in the message, if the value itself is not the mistake. */
+    problem?: string,
   ) {
     // Key templates are code, and often contain characters that addresses have.
     const shown = option === 'key template' && typeof value === 'string' ? quote(value) : describeValue(value);
-    super(`Invalid ${option} ${shown}: ${remedy}`);
+    const subject = problem ?? `Invalid ${option} ${shown}`;
+    super(`${subject}: ${remedy}`);
     this.#value = value;
   }
 

@@ -46,5 +46,6 @@ function missingTable(dialect: SqlDialect, schema: string | undefined): LockOpti
   const remedy =
     `create it once, in a migration, with the SQL that \`fencingSchemaSql(${argument})\` returns. ` +
     'If it is in another schema, give the option `schema`. If a schema tool has dropped it, see docs/database-libraries.md.';
-  return new LockOptionsError('db', `without table ${schema === undefined ? '' : `${schema}.`}${TABLE}`, remedy);
+  const table = `${schema === undefined ? '' : `${schema}.`}${TABLE}`;
+  return new LockOptionsError('db', `without table ${table}`, remedy, `The database has no table ${table}`);
 }

@@ -36,7 +36,7 @@ describe.each(Object.entries(SQL_CLIENTS))('A SqlClient of %s', (name, open) => 
   it('claimFence names a missing table in its error, and the migration creates the table', async () => {
     await library.direct.query('DROP TABLE IF EXISTS fencing_tokens', []);
     await expect(claimFence(library.direct, { resource, token: OLD })).rejects.toThrow(LockOptionsError);
-    await expect(claim(OLD)).rejects.toThrow(/without table fencing_tokens.*`fencingSchemaSql\(\)`/);
+    await expect(claim(OLD)).rejects.toThrow(/^The database has no table fencing_tokens.*`fencingSchemaSql\(\)`/);
     await library.direct.query(fencingSchemaSql(), []);
     await claim(OLD);
   });

@@ -109,7 +109,7 @@ describe('claimFence', () => {
       await client.query('CREATE SCHEMA elsewhere; SET search_path = elsewhere');
       const refusal = claimFence(client, { resource, token: OLD });
       await expect(refusal).rejects.toThrow(LockOptionsError);
-      await expect(refusal).rejects.toThrow(/without table fencing_tokens.*`fencingSchemaSql\(\)`/);
+      await expect(refusal).rejects.toThrow(/^The database has no table fencing_tokens.*`fencingSchemaSql\(\)`/);
       await expect(refusal).rejects.toMatchObject({ cause: { code: '42P01' } });
       await client.query(fencingSchemaSql());
       await client.query(fencingSchemaSql());
