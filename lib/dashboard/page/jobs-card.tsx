@@ -38,7 +38,7 @@ export function JobsCard({ jobs, now, lateBefore, onRequest }: JobsCardProps) {
         {problems.length > 0 ? (
           <span class="pill down">{problems.length} with a problem</span>
         ) : (
-          <span class="dim">{formatCount(jobs.length, 'job')}, none has a problem</span>
+          <span class="dim">{formatCount(jobs.length, 'job')}, no current problem</span>
         )}
         {withNotDone.length > 0 && <span class="not-done-count">{withNotDone.length} with runs that are not done</span>}
         <ResultLegend jobs={shown} />

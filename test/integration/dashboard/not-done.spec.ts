@@ -71,7 +71,7 @@ async function openJob(width: number) {
     viewport: { width, height: 900 },
   });
   const { page } = dashboard;
-  await page.getByText('1 job, none has a problem').waitFor();
+  await page.getByText('1 job, no current problem').waitFor();
   await page.getByText('1 with runs that are not done').waitFor();
   expect(await page.locator('.job-name .badge').allTextContents()).toEqual(['5 runs not done']);
   await page.getByRole('button', { name: NAME }).press('Enter');
