@@ -161,7 +161,10 @@ function findReader(readers: readonly Reader[], object: object): Reader | undefi
   return readers.find(({ methods }) => definesMethods(object, methods));
 }
 
-/** A call through the provider itself would add a span to each trace, or use up the answer of a spy. */
+/**
+ * A call through the provider itself would use up the answer of a spy, and have a span of its own. The method can still
+ * call others on the provider, and then `@nestjs/observe` records a span.
+ */
 function methodsOf<T extends object>(provider: T): T {
   return Object.getPrototypeOf(provider) as T;
 }
