@@ -1,5 +1,6 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { LockOptionsError } from '../../../../../lib/common/errors.js';
+import { isPermanentFailure } from '../../../../../lib/common/failure.js';
 import { protocolName } from '../../../../../lib/stores/redis/node/key-names.js';
 import { PreflightChecks } from '../../../../../lib/stores/redis/node/preflight.js';
 import type { RedisClient } from '../../../../../lib/stores/redis/redis-client.js';
@@ -51,6 +52,18 @@ describe('The check of a node', () => {
     await expect(checks.check()).rejects.toThrow(LockOptionsError);
   });
 
+  it.each<[string, Partial<Client>]>([
+    ['is too old', { fields: 'redis_version:6.0.0' }],
+    ['is a member of a Cluster', { fields: 'cluster_enabled:1', isSharded: true }],
+    ['is sharded', { isSharded: true }],
+    ['denies a command', { refusals: ['TIME NOPERM this user has no permissions'] }],
+    ['lacks a command', { refusals: ['TIME ERR unknown command'] }],
+  ])('has a permanent error if the server %s', async (_, members) => {
+    const { check } = setUp().add(members, true);
+    await check.whenChecked();
+    expect(isPermanentFailure(check.error!)).toBe(true);
+  });
+
   it('accepts a single server that reports a Cluster', async () => {
     const { checks, add } = setUp();
     add({ fields: 'cluster_enabled:1' }, true);
@@ -76,7 +89,7 @@ describe('The check of a node', () => {
     client.refusals = [];
     check.recheck();
     await runtime.advance(1000);
-    expect(check.error).toMatchObject({ reason: expect.stringContaining('TIME'), kind: 'permanent' });
+    expect(check.error).toMatchObject({ reason: expect.stringContaining('TIME') });
     check.recheck();
     await runtime.advance(0);
     expect(check.error).toBeUndefined();
