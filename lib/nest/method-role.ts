@@ -25,6 +25,8 @@ export interface MethodRole {
   readonly hasOwnZone: boolean;
   /** It has `@Cron`, `@Interval` or `@Timeout`. */
   readonly isScheduled: boolean;
+  /** It is scheduled, and the function of another decorator doesn't just inherit that. */
+  readonly hasOwnSchedule: boolean;
   /** It is scheduled or has `@OnEvent`, so no caller uses its result. */
   readonly isBackground: boolean;
   /** A decorator above `@WithLock` has replaced the method. */
@@ -73,6 +75,7 @@ function readRole(method: LockedMethod, handler: object): MethodRole {
     givenName: schedulerNameOf(handler),
     hasOwnZone: (cron?.timeZone ?? cron?.utcOffset) !== undefined,
     isScheduled: isScheduled(handler),
+    hasOwnSchedule: isScheduled(withOwnMetadata(handler)),
     isBackground: isBackgroundHandler(handler),
     isWrapped: decoratedMethod(method.prototype, method.name) !== method.wrapper,
     lockParameters: lockParameters(method.prototype).get(method.name),

@@ -1,5 +1,6 @@
 import { OncePerMethod } from '../../common/once-per-method.js';
 import { messageOf } from '../../common/redact.js';
+import { isServerSentEvents } from '../internals/handler-metadata.js';
 import type { HttpResponse } from './http-response.js';
 import { logger } from './logger.js';
 import type { MethodCall } from './method-call.js';
@@ -15,8 +16,9 @@ const droppedCalls = new OncePerMethod(logger);
 export function reportDroppedCall(call: MethodCall, response: HttpResponse, error: unknown): void {
   if (response.isAccepted) {
     logger.error(`${call.instanceName} did not run, although its request was answered with 202. ${messageOf(error)}`);
-  } else {
-    warnIfAnswered(call, response, 'answer with 202 and set `wait`');
+  } else if (response.hasStarted) {
+    // A middleware such as `compression` ends the answer a moment later.
+    response.onEnd(() => warnIfAnswered(call, response, 'answer with 202 and set `wait`'));
   }
 }
 
@@ -30,11 +32,12 @@ export function reportCancelledCall(call: MethodCall, response: HttpResponse): v
 
 function warnIfAnswered(call: MethodCall, response: HttpResponse, advice: string): void {
   const status = response.successStatus;
-  if (status === undefined || call.method.onBusy === 'skip') return;
+  // An open event stream gets the refusal as an event.
+  if (status === undefined || isServerSentEvents(call.handler)) return;
   droppedCalls.warn(
     call.method,
     `${call.instanceName} did not run, because its request was answered with the status ${status} before it got its lock. ` +
       `If it must still run, ${advice}. Or put @WithLock with \`wait\` on an async method of a service, and call that from the route. ` +
-      "If it need not run, set `onBusy: 'skip'`.",
+      "If it need not run, set `onBusy: 'skip'` and `wait: 0`.",
   );
 }

@@ -32,7 +32,7 @@ export function warnOfReturnedRouter(method: LockedMethod): void {
 function warn(method: LockedMethod): void {
   warnings.warn(
     method,
-    `The lock of ${describeMethod(method.prototype, method.name)} protects nothing, because the method only returns a handler, which runs later. ` +
-      'Put @WithLock on a method of a service, and call that from the handler.',
+    `${describeMethod(method.prototype, method.name)} returns a handler, which runs without the lock of that method. ` +
+      'To protect its work, put @WithLock on a method of a service, and call that from the handler.',
   );
 }

@@ -1,28 +1,13 @@
 import { type Type } from '@nestjs/common';
 import type { ServerResponse } from 'node:http';
 import { ROUTE_ARGS_METADATA, RouteParamtypes, type RouteArguments } from './handler-metadata.js';
+import { isCopiedPlaceholder, Placeholder, responseOf } from './response-placeholder.js';
 import type { ArgumentFactory } from './route-arguments.js';
 
 import { HttpResponse } from '../calls/http-response.js';
 
 /** Nest stores here whether the handler declares `@Res({ passthrough: true })`. */
 const RESPONSE_PASSTHROUGH_METADATA = '__responsePassthrough__';
-
-/** Carries the response past the decorators above `@WithLock`, which may log or serialize their arguments. */
-class Placeholder {
-  /** Explains the argument in a log, and is still there after a decorator has copied its arguments. */
-  readonly addedByWithLock = true;
-  readonly #response: unknown;
-
-  constructor(response: unknown) {
-    this.#response = response;
-  }
-
-  /** Returns undefined for a copy. */
-  static responseOf(placeholder: object): unknown {
-    return #response in placeholder ? placeholder.#response : undefined;
-  }
-}
 
 /** The arguments of a call, without the placeholder. */
 export interface CallArguments {
@@ -70,7 +55,7 @@ export class ResponseArgument {
       while (reserved?.some(({ index }) => index === remaining.length)) remaining.push(undefined);
       remaining.push(appended);
     }
-    return { args: remaining, keyArgs, response: this.#toResponse(Placeholder.responseOf(args[position] as object)) };
+    return { args: remaining, keyArgs, response: this.#toResponse(responseOf(args[position] as Placeholder)) };
   }
 
   #toResponse(value: unknown): HttpResponse | undefined {
@@ -84,10 +69,6 @@ export class ResponseArgument {
       nextIndex: this.#nextIndex,
     });
   }
-}
-
-function isCopiedPlaceholder(argument: unknown): boolean {
-  return (argument as Partial<Placeholder> | null | undefined)?.addedByWithLock === true;
 }
 
 /** Whether this file understands the metadata of a method that has `@Res({ passthrough: true })` and then `@Next()`. */

@@ -3,13 +3,13 @@ import { RouterExecutionContext } from '@nestjs/core/router/router-execution-con
 import { RouteParamtypes } from './handler-metadata.js';
 
 /** Returns the value of an added argument. */
-export type ArgumentFactory = (response: unknown) => unknown;
+export type ArgumentFactory = (response: object) => unknown;
 
 interface RouteParameter {
   readonly index: number;
   readonly type: number;
   readonly pipes: readonly unknown[];
-  readonly extractValue: (request: unknown, response: unknown) => unknown;
+  readonly extractValue: (request: unknown, response: object) => unknown;
 }
 
 /** What the router has read from the decorators of a handler. */

@@ -15,11 +15,13 @@ interface Setup {
   readonly isObservable?: boolean;
   /** A middleware answers before the route is called. Otherwise, an interceptor answers while the call waits. */
   readonly isMiddleware?: boolean;
+  readonly endsLater?: boolean;
   readonly interceptor?: NestInterceptor;
 }
 
 /** Starts a route whose key is busy until `holder` is released. */
-async function start({ status, options = { wait: '1m' }, isObservable, isMiddleware, interceptor }: Setup) {
+async function start(setup: Setup) {
+  const { status, options = { wait: '1m' }, isObservable, isMiddleware, endsLater, interceptor } = setup;
   const seen = { runs: 0, waiting: deferred() };
   class Events {
     receive(): unknown {
@@ -42,6 +44,10 @@ async function start({ status, options = { wait: '1m' }, isObservable, isMiddlew
   const application = await startRoutes(Events, {}, (app) => {
     if (!isMiddleware) return;
     app.use((_: unknown, response: any, next: () => void) => {
+      if (endsLater) {
+        const end = response.writeHead(status).end.bind(response);
+        response.end = () => setImmediate(() => end());
+      }
       response.status(status).end();
       next();
     });
@@ -81,6 +87,7 @@ describe('A request that other code answers before it has its lock', () => {
   it.each<Setup>([
     { status: 200 },
     { status: 303 },
+    { status: 200, options: { wait: '1m', onBusy: 'skip' } },
     { status: 200, isMiddleware: true },
     { status: 202, isObservable: true },
   ])('stops waiting, with one warning for the route: %j', async (setup) => {
@@ -89,6 +96,14 @@ describe('A request that other code answers before it has its lock', () => {
     await until(() => linesOfRoute().length > 0);
     await freeKey();
     expect([seen.runs, linesOfRoute()]).toEqual([0, [expect.stringContaining(`the status ${setup.status}`)]]);
+  });
+
+  it.each([200, 202])('is logged if a middleware has begun its answer with %s, and ends it later', async (status) => {
+    const { url, freeKey, linesOfRoute } = await start({ status, isMiddleware: true, endsLater: true, options: {} });
+    await answerOf(url);
+    await until(() => linesOfRoute().length > 0);
+    await freeKey();
+    expect(linesOfRoute()).toEqual([expect.stringContaining(String(status))]);
   });
 
   it('still runs if its key is free', async () => {
@@ -103,7 +118,7 @@ describe('A request that other code answers before it has its lock', () => {
     { status: 408 },
     { status: 408, isObservable: true },
     { status: 503, isMiddleware: true },
-    { status: 200, options: { wait: '1m', onBusy: 'skip' } },
+    { status: 200, isMiddleware: true, options: { onBusy: 'skip' } },
   ])('stops waiting in silence: %j', async (setup) => {
     const { url, seen, freeKey, linesOfRoute } = await start(setup);
     expect(await answerOf(url)).toBe(String(setup.status));

@@ -73,6 +73,15 @@ const NEIGHBORS: Record<string, { create(seen: unknown[]): unknown[]; answer?: s
     answer: '200 7,transaction',
   },
   'clones its arguments': { create: () => [wrapping((call, args) => call(...structuredClone(args)))] },
+  'caches by its arguments': {
+    create: (seen) => [
+      wrapping((call, args) => {
+        seen.push(/[1-9]/.test(JSON.stringify(args.slice(1))));
+        return call(...JSON.parse(JSON.stringify(args)));
+      }),
+    ],
+    seen: [false],
+  },
   'repeats its call': { create: () => [wrapping((call, args) => call(...args).then(() => call(...args)))] },
   'adds a pipe': {
     create: (seen) => [UsePipes({ transform: (value: unknown) => (seen.push(value), value) })],
@@ -128,6 +137,7 @@ describe('A decorator above the lock of a route', () => {
 
   it.each([
     ['prepends an argument', wrapping((call, args) => call('tenant', ...args))],
+    ['copies its arguments', wrapping((call, args) => call(...args.map((each) => ({ ...each }))))],
     ['calls it outside of the async context of its request', wrapping(callFromTimer())],
   ])('keeps a download under the lock if it %s', async (_, outer) => {
     class Reports {
@@ -213,7 +223,7 @@ describe('A decorator that replaces a method by a getter', () => {
 });
 
 describe('A method of a controller that only returns its handler', () => {
-  const WARNING = expect.stringMatching(/^The lock of Tickets\.buy protects nothing.*method of a service/);
+  const WARNING = expect.stringMatching(/^Tickets\.buy returns a handler.*method of a service/);
 
   it.each([
     ['a function', () => {}],

@@ -78,6 +78,14 @@ describe('A method whose decorator only inherits its schedule', () => {
     expect(warnings).toContainEqual(expect.stringMatching(`^Check @WithLock on Billing.bill: .*${reason}`));
   });
 
+  it('still fails on a busy key if the application calls it', async () => {
+    const billing = declare([Aspect, Cron('0 0 1 1 *'), WithLock('billing')]);
+    const app = await start(billing);
+    const holder = await app.get(LockManager).acquire('billing');
+    await expect(app.get(billing).bill()).rejects.toMatchObject({ code: 'LOCK_BUSY' });
+    await holder.release();
+  });
+
   it('runs as a plain locked method then', async () => {
     const app = await start(declare([Aspect, Cron('0 0 1 1 *', { name: 'bill' }), WithLock('billing', { slots: 2 })]));
     const released = new Promise((resolve) => app.get(LockManager).on('released', resolve));

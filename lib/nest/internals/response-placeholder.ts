@@ -1,0 +1,34 @@
+import { randomInt } from 'node:crypto';
+
+const ID_LIMIT = 2 ** 48;
+
+const responses = new Map<number, WeakRef<object>>();
+const collected = new FinalizationRegistry<number>((id) => responses.delete(id));
+
+/**
+ * Carries a response past the decorators above `@WithLock`, which may log their arguments. It has only a number, so that
+ * it shows nothing of the request, and still works after a decorator has copied it.
+ */
+export class Placeholder {
+  /** The name explains the argument in a log. It is random, so that no other argument can name a response. */
+  readonly addedByWithLock = randomInt(1, ID_LIMIT);
+
+  constructor(response: object) {
+    responses.set(this.addedByWithLock, new WeakRef(response));
+    collected.register(response, this.addedByWithLock);
+  }
+
+  /** The same in each request, for a decorator that caches by its arguments. */
+  toJSON(): object {
+    return { addedByWithLock: 0 };
+  }
+}
+
+export function isCopiedPlaceholder(argument: unknown): boolean {
+  return typeof (argument as Partial<Placeholder> | null | undefined)?.addedByWithLock === 'number';
+}
+
+/** Returns undefined for a copy that has passed through JSON. */
+export function responseOf({ addedByWithLock }: Placeholder): object | undefined {
+  return responses.get(addedByWithLock)?.deref();
+}
