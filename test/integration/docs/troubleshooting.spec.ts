@@ -16,7 +16,11 @@ const sources = readdirSync(lib, { recursive: true, encoding: 'utf8' })
   .map((path) => textsOf(readFileSync(join(lib, path), 'utf8')));
 
 /** Messages of other packages. */
-const foreignMessages = ["Promise constructor cannot be invoked without 'new'"];
+const foreignMessages = [
+  "Promise constructor cannot be invoked without 'new'",
+  'etcdserver: mvcc: database space exceeded',
+  'etcdserver: rpc not supported for learner',
+];
 
 /** Returns all string literals of a file, the constant parts of its templates, and its regular expressions. */
 function textsOf(source: string): string[] {
@@ -47,6 +51,13 @@ function canCreate(texts: readonly string[], message: string): boolean {
 
 const isInCode = (message: string): boolean => sources.some((texts) => canCreate(texts, message));
 
+/** Whether a text of the code begins as the message does, unless the message begins with a value. */
+function hasFirstWords(message: string): boolean {
+  const [start = ''] = message.replaceAll('"…"', '…').split('…');
+  const words = start.split(' ').slice(0, 2).join(' ');
+  return sources.some((texts) => texts.some((each) => each.startsWith(words)));
+}
+
 describe('The runbook', () => {
   const lines = codeBlocks(runbook, 'text').flatMap(({ code }) => code.trim().split('\n'));
 
@@ -66,17 +77,23 @@ describe('The runbook', () => {
 });
 
 describe('The page on troubleshooting', () => {
-  const lines = codeBlocks(text, 'text').flatMap(({ code }) => code.trim().split('\n'));
-  // Redis writes most of these errors, so they are not in the code.
+  // Servers and Node.js write a part of these messages, so `connection-problems.spec.ts` causes them instead.
+  const [connectionProblems] = /^## Connection problems\n[^]*?(?=^## )/m.exec(text)!;
+  const lines = codeBlocks(text.replace(connectionProblems, ''), 'text').flatMap(({ code }) => code.trim().split('\n'));
   const [redisErrors] = /^### Redis errors\n[^]*?(?=^#)/m.exec(text)!;
-  const cells = tables(text.replace(redisErrors, ''))
+  const cells = tables(text)
     .flatMap(({ rows }) => rows.flat())
-    .flatMap((cell) => /^`([^`]+)`$/.exec(cell)?.[1] ?? []);
+    .flatMap((cell) => /^`([^`]+)`(?:, or `([^`]+)`)?$/.exec(cell)?.slice(1).filter(Boolean) ?? [])
+    // Redis begins its errors with a code in upper case, and Node.js describes a certificate.
+    .filter((cell) => !/^[A-Z]{3,}|certificate/.test(cell))
+    // The reasons for a skipped run are in another file than the rest of their line.
+    .flatMap((cell) => cell.split(/(?<=, because )(?=its run)/));
 
   it.each([...lines, ...cells].filter((message) => !foreignMessages.includes(message)))(
-    'quotes the code: %s',
+    'quotes the code from the first words on: %s',
     (message) => {
       expect(isInCode(message)).toBe(true);
+      expect(hasFirstWords(message)).toBe(true);
     },
   );
 
@@ -96,6 +113,7 @@ describe('The page on troubleshooting', () => {
     expect(isInCode('Lock "…" is owned by …')).toBe(false);
     expect(isInCode('Skipped …, because its lock is taken')).toBe(true);
     expect(isInCode('Skipped …, because its key is taken')).toBe(false);
+    expect(hasFirstWords('may have forgotten locks')).toBe(false);
   });
 
   it('explains each reason for the loss of a lock', () => {
