@@ -6,7 +6,7 @@ interface KindTraits {
   readonly hasOneRun: boolean;
   /**
    * The scheduler starts a loop without a lock, which calls the method with any keys. So the job has no key of its own, and
-   * only a call reveals that an instance has it.
+   * only a call reveals that an instance has it. Only the kind `called` is a loop.
    */
   readonly isLoop: boolean;
 }
@@ -20,7 +20,10 @@ export const JOB_KINDS = {
   once: { hasCommonTimes: true, hasOneRun: false, isLoop: false },
   /** A `@Cron` method with `oncePerTick: false`, which runs on each instance. */
   each: { hasCommonTimes: true, hasOneRun: false, isLoop: false },
-  /** A method with `oncePerTick` that a job without a lock calls, usually with several keys. */
+  /**
+   * A method with `oncePerTick` that a job without a lock calls, usually with several keys. The code calls this a *loop*,
+   * and the manual a `oncePerTick` job. Records store the name `called`, so it can't change.
+   */
   called: { hasCommonTimes: true, hasOneRun: false, isLoop: true },
 } as const satisfies Record<string, KindTraits>;
 

@@ -12,6 +12,7 @@ import {
   type Decision,
   type JobRecord,
   type Obstacle,
+  type RecordedSchedule,
 } from './job-record.js';
 import { toLedger } from './ledger-facts.js';
 import { spanAt } from './span.js';
@@ -89,28 +90,56 @@ function findBacklog(record: JobRecord, own: ScheduledJob, now: number): number 
 
 /** An execution has started, or a loop shows that it still runs. */
 export function started(record: JobRecord, own: ScheduledJob, entry: TimeEntry, now: number): JobRecord {
-  const [{ time }, key] = [entry, lockKeyOf(entry)];
-  const interrupted = record.times.filter(
-    (each) => each.state === 'running' && key !== undefined && lockKeyOf(each) === key,
-  );
-  const withLosses = interrupted.reduce((each, run) => lost(each, run, now), record);
+  const withLosses = withInterruptedRunsLost(record, entry, now);
+  const before = withTimesMissedBefore(withLosses, own, entry.time, now);
+  const schedule = scheduleAfterStart(before, own.schedule, entry.time, now);
+  const withSchedule = confirmed(before, own, now, schedule);
+  const withStart = withEntry(withSchedule, entry, now);
+  // The entry replaces that of the previous time, whose outcome extends its span in the same write.
+  return withTidyOutcomes(withStart, own.schedule, now);
+}
+
+/** The execution of this entry holds its key, so each other one that still runs with that key has lost its lock. */
+function withInterruptedRunsLost(record: JobRecord, entry: TimeEntry, now: number): JobRecord {
+  const key = lockKeyOf(entry);
+  if (key === undefined) return record;
+  const interrupted = record.times.filter((each) => each.state === 'running' && lockKeyOf(each) === key);
+  return interrupted.reduce((current, run) => lost(current, run, now), record);
+}
+
+/** The start moves the schedule past `time`. So the earlier times without a run come first, also those of a replaced schedule. */
+function withTimesMissedBefore(record: JobRecord, own: ScheduledJob, time: number, now: number): JobRecord {
   const until = Math.min(time - 1, now);
-  const before = withPassedTimes(takenOver(withLosses, own, own.switch?.since ?? until, now), own.schedule, until, now);
-  const found = findSchedule(before, own.schedule);
-  const stored = found && !found.isOff ? found : newSchedule(own.schedule, now, now);
-  const isPresent = time <= now + CLOCK_TOLERANCE_MS;
-  const next = isPresent ? own.schedule.timeAfter?.(time) : undefined;
-  const isFirst = seemsNew(before) || (stored.knownSince === stored.since && (stored.lastRun ?? 0) < stored.since);
+  const afterTakeover = takenOver(record, own, own.switch?.since ?? until, now);
+  return withPassedTimes(afterTakeover, own.schedule, until, now);
+}
+
+/** Returns the schedule with `time` as its last run. A run can come before the first check has registered the schedule. */
+function scheduleAfterStart(record: JobRecord, schedule: JobSchedule, time: number, now: number): RecordedSchedule {
+  const found = findSchedule(record, schedule);
+  const stored = found && !found.isOff ? found : newSchedule(schedule, now, now);
+  // A wrong clock must not move the schedule past the times that are still to come.
+  const isInFuture = time > now + CLOCK_TOLERANCE_MS;
+  if (isInFuture) return stored;
+  const next = schedule.timeAfter?.(time);
+  return {
+    ...stored,
+    knownSince: knownSinceAfterStart(record, stored, time),
+    lastRun: time,
+    // A repeated run for an earlier time does not move the next time back.
+    nextAt: next && Math.max(next, stored.nextAt ?? 0),
+  };
+}
+
+/** Only the first run of a job that seemed new changes from when on the record knows its times. */
+function knownSinceAfterStart(record: JobRecord, stored: RecordedSchedule, time: number): number | undefined {
+  const { since, knownSince, lastRun = 0 } = stored;
+  const isFirstRun = seemsNew(record) || (knownSince === since && lastRun < since);
+  if (!isFirstRun) return knownSince;
   // The first run can be for a time before the registration. But if it has begun under a lost registration, the new one
   // knows nothing about the times after it.
-  const hasBegun = before.schedules.some(({ lastRun = 0 }) => lastRun >= time);
-  const firstKnownTime = hasBegun ? stored.since : Math.min(time, stored.since);
-  const knownSince = isFirst ? firstKnownTime : stored.knownSince;
-  const schedule = isPresent
-    ? { ...stored, knownSince, lastRun: time, nextAt: next && Math.max(next, stored.nextAt ?? 0) }
-    : stored;
-  // The entry replaces that of the previous time, whose outcome extends its span in the same write.
-  return withTidyOutcomes(withEntry(confirmed(before, own, now, schedule), entry, now), own.schedule, now);
+  const hasBegun = record.schedules.some((each) => (each.lastRun ?? 0) >= time);
+  return hasBegun ? since : Math.min(time, since);
 }
 
 /** A shutdown has begun during the execution. If it does not end in time, it uses no attempt of `catchUp`. */
