@@ -2,15 +2,14 @@ import { formatTime } from '../common/errors.js';
 import { quote } from '../common/redact.js';
 import { hasOnlyUnknownTimes, outcomeOf } from '../jobs/record/outcome-facts.js';
 import { hasNextRun, type WatchedJob } from '../jobs/reporting/job-attention.js';
-import { describeKeyCondition } from '../jobs/reporting/job-messages.js';
+import { commandFor, resolveCommand } from '../jobs/reporting/texts/advised-commands.js';
+import { describeKeyCondition } from '../jobs/reporting/texts/incomplete-runs.js';
+import { describeRange } from '../jobs/reporting/texts/not-done-list.js';
+import { describeOmissions } from '../jobs/reporting/texts/range-retries.js';
 import { isUnattended } from '../jobs/reporting/job-status.js';
-import { describeRange } from '../jobs/reporting/not-done.js';
-import { describeOmissions } from '../jobs/reporting/range-retry-messages.js';
-import { resolveCommand } from '../jobs/reporting/stop-messages.js';
 import type { LockManager } from '../manager/lock-manager.js';
 import { toDecision, type Outcome } from './job-action.js';
 import type { CliArguments } from './usage.js';
-import { commandFor } from '../jobs/reporting/advised-commands.js';
 
 export async function retryRun(
   locks: LockManager,

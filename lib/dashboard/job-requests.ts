@@ -1,7 +1,7 @@
 import type { LockOptionsError } from '../common/errors.js';
 import { quote } from '../common/redact.js';
 import { outcomeOf } from '../jobs/record/outcome-facts.js';
-import { commandFor } from '../jobs/reporting/advised-commands.js';
+import { commandFor } from '../jobs/reporting/texts/advised-commands.js';
 import type { LockManager } from '../manager/lock-manager.js';
 import type { JobRequest } from './protocol.js';
 

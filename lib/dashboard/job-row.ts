@@ -1,14 +1,12 @@
 import { outcomeOf } from '../jobs/record/outcome-facts.js';
 import { hasNextRun, type ReportedJob } from '../jobs/reporting/job-attention.js';
-import {
-  describeHangingRun,
-  describeOtherGivenUpRuns,
-  explainIncomplete,
-  explainOverdue,
-} from '../jobs/reporting/job-messages.js';
+import type { NotDoneRange } from '../jobs/reporting/not-done.js';
+import { explainIncomplete } from '../jobs/reporting/texts/incomplete-runs.js';
+import { describeHangingRun, describeOtherGivenUpRuns } from '../jobs/reporting/texts/job-report.js';
+import { describeRange } from '../jobs/reporting/texts/not-done-list.js';
+import { explainOverdue } from '../jobs/reporting/texts/overdue-jobs.js';
 import { situationOfRun, type RunSituation } from '../jobs/reporting/run-situation.js';
 import { isUnattended } from '../jobs/reporting/job-status.js';
-import { describeRange, type NotDoneRange } from '../jobs/reporting/not-done.js';
 import { MAX_LOG_ENTRIES } from '../stores/support/shared-logs.js';
 import { summarizeProblem } from './problem-summary.js';
 import type { JobRow, NotDoneRow } from './protocol.js';

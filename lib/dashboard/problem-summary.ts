@@ -1,7 +1,7 @@
 import { formatTime } from '../common/errors.js';
 import { formatSpacedDuration } from '../common/format-duration.js';
 import type { IncompleteRun } from '../jobs/planning/incomplete-run.js';
-import { describeRuns } from '../jobs/reporting/job-messages.js';
+import { describeRuns } from '../jobs/reporting/texts/incomplete-runs.js';
 import type { ReportedJob } from '../jobs/reporting/job-attention.js';
 import { isInRetriedRange, isUnknown } from '../jobs/reporting/run-situation.js';
 import { isUnattended, type JobRun } from '../jobs/reporting/job-status.js';

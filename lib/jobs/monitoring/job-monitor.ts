@@ -18,7 +18,7 @@ import { findOpenRangeRetries, findRangeRetriesUnderWay, withRangeRetry } from '
 import { isLostExecution, type TimeEntry } from '../record/time-entry.js';
 import { findRecentProblem } from '../reporting/job-status.js';
 import { JobWarnings } from '../reporting/job-warnings.js';
-import { describeRangeRetryEnd, describeRangeRetryHandover } from '../reporting/range-retry-messages.js';
+import { describeRangeRetryEnd, describeRangeRetryHandover } from '../reporting/texts/range-retries.js';
 import type { CheckedJob } from '../reporting/unnamed-times.js';
 import type { RunObserver } from '../running/run-observer.js';
 import { toAnnouncement } from '../storage/compatibility.js';

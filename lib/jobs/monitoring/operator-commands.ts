@@ -24,15 +24,15 @@ import {
   withRangeRetry,
 } from '../record/range-retries.js';
 import { contains, spanAt, within, type Span } from '../record/span.js';
+import { describeIgnoredPause } from '../reporting/texts/pauses.js';
+import { describeFullRangeRetries } from '../reporting/texts/range-retries.js';
 import {
   describeFullRequests,
-  describeIgnoredPause,
   describeRefusedRetry,
   SUMMARY_RETRY,
   UNCOUNTED_RETRY,
   UNKNOWN_RETRY,
-} from '../reporting/command-messages.js';
-import { describeFullRangeRetries } from '../reporting/range-retry-messages.js';
+} from '../reporting/texts/refused-retries.js';
 import { isPauseIgnored, toNoteEvent } from '../storage/compatibility.js';
 import type { JobHistory } from '../storage/job-history.js';
 import type { JobRecords } from '../storage/job-records.js';

@@ -1,11 +1,11 @@
 import type { JobContext } from '../job.js';
 import type { Span } from '../record/span.js';
 import { mapInSlices } from '../storage/slices.js';
-import { describeRecovery } from './job-messages.js';
+import { toWarnings, type Warning } from './problem-warnings.js';
+import { describeMissedJobs } from './texts/missed-times.js';
+import { describeRecovery } from './texts/overdue-jobs.js';
 import { findProblems, type Finding, type Problem } from './job-problems.js';
 import { LoggedProblems } from './logged-problems.js';
-import { toWarnings, type Warning } from './problem-texts.js';
-import { describeMissedJobs } from './range-messages.js';
 import { ScheduleWarnings } from './schedule-warnings.js';
 import { findUnnamedSpans, mayGrowAtOnce, withoutNamedTimes } from './unnamed-times.js';
 

@@ -1,4 +1,3 @@
-import { formatTime } from '../../common/errors.js';
 import type { JobRecord } from '../record/job-record.js';
 import { findNotDoneSpans } from '../record/outcome-facts.js';
 import type { NotDoneSpan } from '../record/outcomes.js';
@@ -32,15 +31,4 @@ export function toNotDoneRange({ first, last, count, hasMore, outcome }: NotDone
     ...(hasMore && { hasMore }),
     result: outcome,
   };
-}
-
-/** Returns the scheduled time of one run, or the number and both ends of several. */
-export function describeRange({ first, last, count, hasMore }: NotDoneRange): string {
-  if (Number(first) === Number(last)) return `the run for ${formatTime(first)}`;
-  if (count !== undefined)
-    return `${hasMore ? 'more than ' : ''}${count} runs from ${formatTime(first)} to ${formatTime(last)}`;
-  // Scheduled times are whole seconds, so any other end lies beside a time that has left the range.
-  const start = first.getUTCMilliseconds() === 0 ? 'from' : 'after';
-  const end = last.getUTCMilliseconds() === 999 ? `before ${formatTime(new Date(Number(last) + 1))}` : undefined;
-  return `the runs ${start} ${formatTime(first)} ${end ? `and ${end}` : `up to ${formatTime(last)}`}`;
 }

@@ -1,11 +1,13 @@
-import { spanOf } from '../planning/incomplete-run.js';
+import { spanOf, type IncompleteRun } from '../planning/incomplete-run.js';
+import { findTime } from '../record/job-record.js';
 import { hasUnknownTimes, outcomeOf } from '../record/outcome-facts.js';
-import { findRemainingSpans, findRangeRetriesUnderWay, hasRetryableRuns } from '../record/range-retries.js';
+import { findRangeRetriesUnderWay, findRemainingSpans, hasRetryableRuns } from '../record/range-retries.js';
 import { contains, within } from '../record/span.js';
 import { hasNextRun, type ReportedJob } from './job-attention.js';
-import { isUnattended } from './job-status.js';
+import { isUnattended, type JobRun } from './job-status.js';
+import { findOpenCalls } from './open-calls.js';
 
-/* The situation of an incomplete run decides its advice. `run-advice.ts` has the words for each one. */
+/* The situation of an incomplete run decides its advice. `texts/incomplete-run-advice.ts` has the words for each one. */
 
 /** Something else matters more than the question of whether to repeat the run. */
 type Circumstance =
@@ -99,4 +101,19 @@ export function isUnknown({ record, incomplete, isLoop }: ReportedJob): boolean 
   return (
     record !== undefined && !range && !requested && !resolveOnly && outcomeOf(record, Number(scheduledAt)) === 'unknown'
   );
+}
+
+/** `catchUp` starts an interrupted loop again at once, although a call has failed. */
+export function isLoopInterrupted({ record, incomplete }: ReportedJob): boolean {
+  const entry = record && findTime(record, Number(incomplete!.scheduledAt));
+  return entry?.type === 'loop' && entry.state === 'lost';
+}
+
+/** Returns the incomplete run as the history has it. The history may lack it. */
+export function findRun({ runs, record }: ReportedJob, incomplete: IncompleteRun): JobRun | undefined {
+  const { scheduledAt, result } = incomplete;
+  const openCalls = findOpenCalls(runs, record, incomplete).runs;
+  return runs
+    .filter((run) => run.key === undefined || openCalls.includes(run))
+    .find((run) => run.result === result && Number(run.scheduledAt ?? scheduledAt) === Number(scheduledAt));
 }

@@ -1,9 +1,8 @@
-import { formatTime } from '../../common/errors.js';
-import { CHECK_ROUND_MS, isFrequent, LONGEST_DEPLOYMENT_MS, QUIET_MS } from '../schedule/job-periods.js';
 import type { JobContext, JobSchedule } from '../job.js';
 import { hasCommonTimes, isPaused, isSameSchedule, type JobRecord, type ScheduleName } from '../record/job-record.js';
 import { describeDifference } from '../record/schedule-states.js';
-import { commandFor } from './advised-commands.js';
+import { CHECK_ROUND_MS, isFrequent, LONGEST_DEPLOYMENT_MS, QUIET_MS } from '../schedule/job-periods.js';
+import { describeCloseRuns, describeTwoSchedules, describeZones } from './texts/schedule-conflicts.js';
 
 /** Warns if other instances run one job in another time zone, or with another schedule. */
 export class ScheduleWarnings {
@@ -60,35 +59,4 @@ export class ScheduleWarnings {
     // Two names of a zone can have the same times. If they don't, `compareZones` warns.
     else if (previous && other.text !== own.text) log.warn(describeTwoSchedules(name, run));
   }
-}
-
-function describeZones(name: string, text: string, zone: string, otherZone: string): string {
-  return (
-    `This instance schedules ${name} (${text}) in the time zone ${zone}, and another process has done so in ${otherZone}. ` +
-    'If that process keeps running, the job runs once for each zone. Add the `timeZone` in which it is meant to run to its @Cron.'
-  );
-}
-
-/** The last run of a schedule that this instance does not have. */
-interface OtherRun {
-  readonly time: number;
-  readonly schedule: string;
-  readonly ownSchedule: string;
-}
-
-function describeOtherRun(name: string, { time, schedule, ownSchedule }: OtherRun): string {
-  return `${name} has started for ${formatTime(new Date(time))} with another schedule (${schedule}) than this instance has (${ownSchedule})`;
-}
-
-function describeTwoSchedules(name: string, run: OtherRun): string {
-  return `${describeOtherRun(name, run)}. Each schedule gets its own runs, so the work of a period can be done twice. Give all instances the same schedule.`;
-}
-
-function describeCloseRuns(name: string, run: OtherRun, ownTime: number, flags: string): string {
-  const command = commandFor(name, flags);
-  return (
-    `${describeOtherRun(name, run)}, and starts here at ${formatTime(new Date(ownTime))}. ` +
-    'If both times stand for the same period, its work is done twice. ' +
-    `To prevent that, check that \`${command}\` shows the first run as done. Then run \`${command} --pause\` before the second time, and \`--resume\` after it. A later pause would drop other runs.`
-  );
 }

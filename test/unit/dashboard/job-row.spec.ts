@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { toJobRow } from '../../../lib/dashboard/job-row.js';
 import type { IncompleteRun } from '../../../lib/jobs/planning/incomplete-run.js';
 import type { Attention } from '../../../lib/jobs/reporting/job-attention.js';
-import { describeProblem } from '../../../lib/jobs/reporting/job-messages.js';
+import { describeProblem } from '../../../lib/jobs/reporting/texts/job-report.js';
 import type { JobStatus } from '../../../lib/jobs/reporting/job-status.js';
 import type { NotDoneRange } from '../../../lib/jobs/reporting/not-done.js';
 

@@ -1,5 +1,5 @@
-import { formatTime } from '../../common/errors.js';
-import type { RangeRetryEnd } from '../planning/range-retry-progress.js';
+import { formatTime } from '../../../common/errors.js';
+import type { RangeRetryEnd } from '../../planning/range-retry-progress.js';
 import {
   currentScheduleOf,
   isPaused,
@@ -7,11 +7,11 @@ import {
   scheduleIdOf,
   type JobRecord,
   type RangeRetry,
-} from '../record/job-record.js';
-import { overlaps, spanAt, within, type Span } from '../record/span.js';
-import { findNotDoneSpans, findOutcomes } from '../record/outcome-facts.js';
-import { findFailedRun, findRemainingSpans, findRangeRetriesUnderWay } from '../record/range-retries.js';
-import type { WatchedJob } from './job-attention.js';
+} from '../../record/job-record.js';
+import { findNotDoneSpans, findOutcomes } from '../../record/outcome-facts.js';
+import { findFailedRun, findRangeRetriesUnderWay, findRemainingSpans } from '../../record/range-retries.js';
+import { overlaps, spanAt, within, type Span } from '../../record/span.js';
+import type { WatchedJob } from '../job-attention.js';
 import { adviseOnTimes, commandFor } from './advised-commands.js';
 
 /* The reports about the retry of a range. */

@@ -1,5 +1,6 @@
-import { toShellWord } from '../../common/printable.js';
-import type { Span } from '../record/span.js';
+import { toShellWord } from '../../../common/printable.js';
+import type { Span } from '../../record/span.js';
+import type { WatchedJob } from '../job-attention.js';
 
 /* The commands that reports advise. `flags` are those that let the command line find the store of the application. */
 
@@ -35,4 +36,8 @@ export function toRetryFlags(time: number | undefined): string {
 
 export function adviseOnRemoval(command: string): string {
   return `If the job was removed on purpose, run \`${command} --forget\`, which also drops the runs that it still owes.`;
+}
+
+export function resolveCommand({ name }: WatchedJob, time: number, flags: string): string {
+  return `\`${commandFor(name, flags)} --resolve --at ${new Date(time).toISOString()}\``;
 }

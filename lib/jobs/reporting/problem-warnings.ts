@@ -1,17 +1,16 @@
 import { isSameSchedule, scheduleIdOf } from '../record/job-record.js';
-import { spanAt } from '../record/span.js';
 import type { NotDoneSpan } from '../record/outcomes.js';
-import { describeEarlierRun, describeHangingRun, describeProblem } from './job-messages.js';
+import { spanAt } from '../record/span.js';
+import type { WatchedJob } from './job-attention.js';
 import { isMissed, isRunning, needsAdvice, type Finding, type OpenRun, type Problem } from './job-problems.js';
 import { isUnattended } from './job-status.js';
-import {
-  describeGivenUpTimes,
-  describeLeftTimes,
-  describeMissedTimes,
-  describeNotDoneTimes,
-  type MissedSpan,
-} from './range-messages.js';
-import type { WatchedJob } from './job-attention.js';
+import type { MissedSpan } from './range-groups.js';
+import { describeEarlierRun } from './texts/incomplete-runs.js';
+import { describeHangingRun, describeProblem } from './texts/job-report.js';
+import { describeGivenUpTimes, describeLeftTimes, describeMissedTimes } from './texts/missed-times.js';
+import { describeNotDoneTimes } from './texts/not-done-list.js';
+
+/* Chooses the warnings for a problem. The folder `texts` has their words. */
 
 export interface Warning {
   readonly job: WatchedJob;

@@ -1,8 +1,8 @@
-import { HANGING_ADVICE } from '../hanging-advice.js';
-import { beginsAfterClosedRun, spanOf } from '../planning/incomplete-run.js';
+import { HANGING_ADVICE } from '../../hanging-advice.js';
+import { beginsAfterClosedRun, spanOf } from '../../planning/incomplete-run.js';
+import type { ReportedJob } from '../job-attention.js';
+import { situationOfRun, type RunSituation } from '../run-situation.js';
 import { adviseOnRemoval, commandFor, toRangeFlags, toRetryFlags } from './advised-commands.js';
-import type { ReportedJob } from './job-attention.js';
-import { situationOfRun, type RunSituation } from './run-situation.js';
 
 /** By the time somebody reads the advice, other runs can be open, and a range can have grown. So the flags name the times. */
 interface Commands {

@@ -1,46 +1,17 @@
-import { formatTime } from '../../common/errors.js';
-import { formatCompactDuration } from '../../common/format-duration.js';
-import { quote } from '../../common/redact.js';
-import { MAX_LOG_ENTRIES } from '../../stores/support/shared-logs.js';
-import { HANGING_ADVICE } from '../hanging-advice.js';
-import { OVERDUE_GRACE_MS } from '../schedule/job-periods.js';
-import { beginsAfterClosedRun, spanOf, type IncompleteRun } from '../planning/incomplete-run.js';
-import { currentScheduleOf, findTime } from '../record/job-record.js';
-import { hasUnknownTimes } from '../record/outcome-facts.js';
-import { adviseOnEarlierTime, adviseOnRemoval, CLI, commandFor } from './advised-commands.js';
-import type { ReportedJob } from './job-attention.js';
-import type { JobRun, JobStatus } from './job-status.js';
-import { findOpenCalls } from './open-calls.js';
-import { adviseOnIncomplete } from './run-advice.js';
-import { isUnknown } from './run-situation.js';
+import { formatTime } from '../../../common/errors.js';
+import { quote } from '../../../common/redact.js';
+import { MAX_LOG_ENTRIES } from '../../../stores/support/shared-logs.js';
+import { beginsAfterClosedRun, spanOf, type IncompleteRun } from '../../planning/incomplete-run.js';
+import { currentScheduleOf } from '../../record/job-record.js';
+import { hasUnknownTimes } from '../../record/outcome-facts.js';
+import type { ReportedJob } from '../job-attention.js';
+import { findOpenCalls } from '../open-calls.js';
+import { findRun, isLoopInterrupted } from '../run-situation.js';
+import { adviseOnEarlierTime } from './advised-commands.js';
 
-/* The reports about jobs in the log, on the command line and on the dashboard. */
+/* Why a run is not completed, and whether it starts again. */
 
 const NAMED_ATTEMPTS = 3;
-
-/** Returns the one report about a job, with the cause and what to do. Undefined if the job has no problem. */
-export function describeProblem(job: ReportedJob, flags: string): string | undefined {
-  const subject = `${job.name} (${job.schedule})`;
-  if (job.paused && !job.givenUp) return undefined;
-  if (job.overdue) return `The scheduled job ${subject} is overdue: ${explainOverdue(job, flags)}`;
-  if (!job.incomplete) return undefined;
-  const time = describeFirstTime(job.incomplete);
-  const state = isUnknown(job) ? 'is known to be completed' : 'is completed';
-  return `No run of ${subject} ${state} for ${time}: ${explainIncomplete(job)}${adviseOnIncomplete(job, flags)}`;
-}
-
-/** Lists the runs that were given up, except for the one that `describeProblem` explains. */
-export function describeOtherGivenUpRuns({
-  name,
-  incomplete,
-  givenUp = [],
-}: Pick<JobStatus, 'name' | 'incomplete' | 'givenUp'>): string | undefined {
-  const others = givenUp.filter(
-    (run) => Number(run.scheduledAt) !== Number(incomplete?.scheduledAt) || (run.range && !incomplete?.range),
-  );
-  if (others.length === 0) return undefined;
-  return `These runs of ${name} were given up too, and each needs a retry or has to be marked as resolved: ${others.map(describeRuns).join(', ')}.`;
-}
 
 /** Returns the scheduled time of a run, or the number and both ends of several. */
 export function describeRuns(run: IncompleteRun): string {
@@ -51,19 +22,8 @@ export function describeRuns(run: IncompleteRun): string {
   return `${hasMore ? 'more than ' : ''}${count} runs from ${formatTime(scheduledAt)} to ${formatTime(last)}`;
 }
 
-function describeFirstTime(run: IncompleteRun): string {
+export function describeFirstTime(run: IncompleteRun): string {
   return `${beginsAfterClosedRun(run) ? 'the scheduled time after ' : ''}${formatTime(run.scheduledAt)}`;
-}
-
-/** A job can have this problem beside the one of `describeProblem`. Undefined if no run hangs. */
-export function describeHangingRun({ name, hanging, runs }: JobStatus): string | undefined {
-  if (!hanging) return undefined;
-  const run = runs.findLast(({ result }) => result === 'running');
-  const place = run ? ` on ${run.pod} (pid ${run.pid})` : '';
-  return (
-    `The run of ${name} that started at ${formatTime(hanging.startedAt)}${place} has not ended after ${formatCompactDuration(hanging.runningMs)}, ` +
-    `although its recent runs took at most ${formatCompactDuration(hanging.usualMs)}. Find out what it waits for. ${HANGING_ADVICE}`
-  );
 }
 
 const OBSTACLES = {
@@ -109,12 +69,6 @@ function describeLostAttempts({ runs }: ReportedJob): string {
       ({ scheduledAt, startedAt, pod, pid }) => `for ${formatTime(scheduledAt ?? startedAt)} on ${pod} (pid ${pid})`,
     );
   return attempts.length === 0 ? '' : ` The last attempts that have lost their lock: ${attempts.join(', ')}.`;
-}
-
-/** Then `catchUp` starts the loop again at once, although a call has failed. */
-function isLoopInterrupted({ record, incomplete }: ReportedJob): boolean {
-  const entry = record && findTime(record, Number(incomplete!.scheduledAt));
-  return entry?.type === 'loop' && entry.state === 'lost';
 }
 
 const MISS_CAUSES = {
@@ -173,75 +127,12 @@ function describeOtherCalls(job: ReportedJob, incomplete: IncompleteRun, hasUnna
   return `${list} More calls can be incomplete. The history keeps only the last ${MAX_LOG_ENTRIES} calls with each result, and lacks calls that have not started.`;
 }
 
-/** The history may lack the run. */
-function findRun({ runs, record }: ReportedJob, incomplete: IncompleteRun): JobRun | undefined {
-  const { scheduledAt, result } = incomplete;
-  const openCalls = findOpenCalls(runs, record, incomplete).runs;
-  return runs
-    .filter((run) => run.key === undefined || openCalls.includes(run))
-    .find((run) => run.result === result && Number(run.scheduledAt ?? scheduledAt) === Number(scheduledAt));
-}
-
 /** A loop usually catches the errors of its calls, and need not log them. */
-function describeError({ isLoop }: ReportedJob, error: string | undefined): string {
+export function describeError({ isLoop }: ReportedJob, error: string | undefined): string {
   const name = error === undefined || error === 'Error' ? '' : ` (${error})`;
   return isLoop
     ? `The job that calls it has received the error${name}.`
     : `The log of that process has the error${name}.`;
-}
-
-/** Returns why a job is overdue and what to do, without its name. */
-export function explainOverdue(job: ReportedJob, flags: string): string {
-  const { lastSuccess, incomplete, runs } = job;
-  const hasLaterRetry = job.record?.requests?.some(
-    ({ state, token, at }) => state === 'done' && token > 0 && at > Number(lastSuccess ?? 0),
-  );
-  const since = lastSuccess ? `since ${formatTime(lastSuccess)}` : 'yet';
-  const summary = `${hasLaterRetry ? 'apart from retries of earlier runs, ' : ''}no run has succeeded ${since}.`;
-  if (!incomplete || (runs[0]?.result === 'running' && !job.interruptions))
-    return `${summary} ${describeLastRun(job, flags)}`;
-  const run = `The run for ${describeFirstTime(incomplete)} is not completed`;
-  return `${summary} ${run}: ${explainIncomplete(job)}${adviseOnIncomplete(job, flags)}`;
-}
-
-function describeLastRun(job: ReportedJob, flags: string): string {
-  const { name, hasJob } = job;
-  const [run] = job.runs;
-  const advice = hasJob
-    ? `This instance has the job, and starts it at its next time if its key is free. \`${CLI} ls${flags}\` shows which process holds a key.`
-    : `${adviseOnRemoval(commandFor(name, flags))} Otherwise, start an instance that has it.`;
-  if (!run) return `It has never started. ${advice}`;
-  const lastRun = `The last run ${describeStartAndEnd(job, run)}`;
-  if (run.result !== 'running') return `${lastRun} ${advice}`;
-  // A run that has only just started is not the reason why the job is overdue.
-  const mayHang = (job.runningMs ?? Infinity) >= OVERDUE_GRACE_MS;
-  return `${describeEarlierFailure(job)}${lastRun} ${mayHang ? HANGING_ADVICE : 'If it succeeds, the job is no longer overdue.'}`;
-}
-
-/** A job that keeps failing can become overdue just after another run has started. Ends with a space, or is empty. */
-function describeEarlierFailure(job: ReportedJob): string {
-  const run = job.runs.find(({ result }) => result === 'failed' || result === 'lost');
-  if (!run || Number(run.startedAt) < Number(job.lastSuccess ?? 0)) return '';
-  return `An earlier run ${describeStartAndEnd(job, run)} `;
-}
-
-/** Continues a sentence whose subject is the run. */
-function describeStartAndEnd(job: ReportedJob, run: JobRun): string {
-  const start = `started at ${formatTime(run.startedAt)} on ${run.pod} (pid ${run.pid})`;
-  switch (run.result) {
-    case 'running':
-      return `${start}, and has not ended.`;
-    case 'failed':
-      return `${start}, and failed${run.error === undefined ? '' : ` (${run.error})`}. ${describeError(job, undefined)}`;
-    case 'lost':
-      return `${start}, and was interrupted.`;
-    case 'done':
-      return `${start}. Since then, no instance has started it.`;
-  }
-}
-
-export function describeRecovery(name: string): string {
-  return `The scheduled job ${name} runs again.`;
 }
 
 /** For a time that is not the latest one any more, so that neither `catchUp` nor a plain retry starts it. */

@@ -1,14 +1,16 @@
-import { formatTime } from '../../common/errors.js';
-import { findRetry, latestEntry } from '../planning/incomplete-run.js';
-import { findNextCatchUp } from '../planning/job-planner.js';
-import { findResolvedSpans, findStartableSpans } from '../planning/waiting-runs.js';
-import { currentScheduleOf, findTime, START_GRACE_MS, type JobRecord } from '../record/job-record.js';
-import { findRequests } from '../record/requested-runs.js';
-import { asLost } from '../record/time-entry.js';
-import type { WatchedJob } from './job-attention.js';
-import { commandFor } from './advised-commands.js';
+import { formatTime } from '../../../common/errors.js';
+import { latestEntry } from '../../planning/incomplete-run.js';
+import { findNextCatchUp } from '../../planning/job-planner.js';
+import { currentScheduleOf, findTime, START_GRACE_MS } from '../../record/job-record.js';
+import { asLost } from '../../record/time-entry.js';
+import type { WatchedJob } from '../job-attention.js';
+import { commandFor, resolveCommand } from './advised-commands.js';
+import { describeBacklog } from './backlog.js';
 
-/* The messages for an operator who stops a run. After a long run, `catchUp` starts a later time in its place. */
+/*
+ * The answers to an operator who releases the key of a run, or resolves runs. After a long run, `catchUp` starts a later
+ * time in its place.
+ */
 
 /** For an operator who is about to release the key of the run for `time`. Undefined if `catchUp` then starts nothing. */
 export function describeStartAfterRelease(job: WatchedJob, time: Date, now: number, flags: string): string | undefined {
@@ -69,53 +71,4 @@ export function describeOpenRun(job: WatchedJob, now: number, flags: string): st
     return incomplete && !job.givenUp ? ` The run for ${formatTime(incomplete.scheduledAt)} is open.` : '';
   const start = `\`catchUp\` starts it when ${paused ? 'you resume the job' : 'its key is free'}`;
   return ` The run for ${formatTime(new Date(next))} is open, and ${start}. To prevent that, run ${resolveCommand(job, next, flags)}.`;
-}
-
-/** With `times: 'all'`: names the runs that wait for `catchUp`. Undefined if none does. */
-export function describeBacklog(
-  { name, record, paused }: Pick<WatchedJob, 'name' | 'record' | 'paused'>,
-  now: number,
-): string | undefined {
-  const runs = describeWaitingRuns(record, now);
-  if (!runs) return undefined;
-  // Without a pause, the runs can wait for the key, or for the delay after an error.
-  return paused
-    ? `When you resume the job, \`catchUp\` starts ${runs}.`
-    : `${name}: \`catchUp\` has yet to start ${runs}.`;
-}
-
-/** Returns what starts first after the end of a pause. */
-export function describeStartAfterPause({ record }: WatchedJob, now: number): string {
-  const next = findNextCatchUp(record, now)?.time;
-  const runs = describeWaitingRuns(record, now) ?? (next && `the open run for ${formatTime(new Date(next))}`);
-  const latest = latestEntry(record, now);
-  const isLatestRequested = latest !== undefined && findRetry(record, latest, now) === 'requested';
-  const retries = [...(isLatestRequested ? [latest] : []), ...findRequests(record, 'waiting')];
-  const isReplaceable = Boolean(runs) && !currentScheduleOf(record).catchesUpAll;
-  const starts = [
-    ...(runs ? [`\`catchUp\` first starts ${runs}.`] : []),
-    ...(isReplaceable ? ['If the next scheduled time comes first, only the run for that time starts.'] : []),
-    ...retries.map(({ time }) => `The requested retry for ${formatTime(new Date(time))} can start now.`),
-  ];
-  return starts.length > 0 ? starts.join(' ') : 'The job runs at its next scheduled time.';
-}
-
-/** Only an instance knows the inner times of a backlog, so this names its ends, and what is resolved between them. */
-function describeWaitingRuns(record: JobRecord, now: number): string | undefined {
-  const waiting = findStartableSpans(record, now);
-  if (waiting.length === 0) return undefined;
-  const all = { first: waiting[0]!.first, last: waiting.at(-1)!.last };
-  const format = (time: number): string => formatTime(new Date(time));
-  if (all.first === all.last) return `the open run for ${format(all.first)}`;
-  const start = findTime(record, all.first) ? `from ${format(all.first)}` : `after ${format(all.first - 1)}`;
-  const end = findTime(record, all.last) ? `up to ${format(all.last)}` : `until just before ${format(all.last + 1)}`;
-  const resolved = findResolvedSpans(record, all).map(({ first, last }) =>
-    first === last ? format(first) : `${format(first)} to ${format(last)}`,
-  );
-  const exceptions = resolved.length > 0 ? `, except the resolved ones (${resolved.join(', ')})` : '';
-  return `the open runs ${start} ${end}, oldest first${exceptions}`;
-}
-
-export function resolveCommand({ name }: WatchedJob, time: number, flags: string): string {
-  return `\`${commandFor(name, flags)} --resolve --at ${new Date(time).toISOString()}\``;
 }

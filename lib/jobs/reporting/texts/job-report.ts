@@ -1,0 +1,46 @@
+import { formatTime } from '../../../common/errors.js';
+import { formatCompactDuration } from '../../../common/format-duration.js';
+import { HANGING_ADVICE } from '../../hanging-advice.js';
+import type { ReportedJob } from '../job-attention.js';
+import type { JobStatus } from '../job-status.js';
+import { isUnknown } from '../run-situation.js';
+import { adviseOnIncomplete } from './incomplete-run-advice.js';
+import { describeFirstTime, describeRuns, explainIncomplete } from './incomplete-runs.js';
+import { explainOverdue } from './overdue-jobs.js';
+
+/* The report about a job in the log, on the command line and on the dashboard. */
+
+/** Returns the one report about a job, with the cause and what to do. Undefined if the job has no problem. */
+export function describeProblem(job: ReportedJob, flags: string): string | undefined {
+  const subject = `${job.name} (${job.schedule})`;
+  if (job.paused && !job.givenUp) return undefined;
+  if (job.overdue) return `The scheduled job ${subject} is overdue: ${explainOverdue(job, flags)}`;
+  if (!job.incomplete) return undefined;
+  const time = describeFirstTime(job.incomplete);
+  const state = isUnknown(job) ? 'is known to be completed' : 'is completed';
+  return `No run of ${subject} ${state} for ${time}: ${explainIncomplete(job)}${adviseOnIncomplete(job, flags)}`;
+}
+
+/** Lists the runs that were given up, except for the one that `describeProblem` explains. */
+export function describeOtherGivenUpRuns({
+  name,
+  incomplete,
+  givenUp = [],
+}: Pick<JobStatus, 'name' | 'incomplete' | 'givenUp'>): string | undefined {
+  const others = givenUp.filter(
+    (run) => Number(run.scheduledAt) !== Number(incomplete?.scheduledAt) || (run.range && !incomplete?.range),
+  );
+  if (others.length === 0) return undefined;
+  return `These runs of ${name} were given up too, and each needs a retry or has to be marked as resolved: ${others.map(describeRuns).join(', ')}.`;
+}
+
+/** A job can have this problem beside the one of `describeProblem`. Undefined if no run hangs. */
+export function describeHangingRun({ name, hanging, runs }: JobStatus): string | undefined {
+  if (!hanging) return undefined;
+  const run = runs.findLast(({ result }) => result === 'running');
+  const place = run ? ` on ${run.pod} (pid ${run.pid})` : '';
+  return (
+    `The run of ${name} that started at ${formatTime(hanging.startedAt)}${place} has not ended after ${formatCompactDuration(hanging.runningMs)}, ` +
+    `although its recent runs took at most ${formatCompactDuration(hanging.usualMs)}. Find out what it waits for. ${HANGING_ADVICE}`
+  );
+}

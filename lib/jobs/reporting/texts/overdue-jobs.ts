@@ -1,0 +1,64 @@
+import { formatTime } from '../../../common/errors.js';
+import { HANGING_ADVICE } from '../../hanging-advice.js';
+import { OVERDUE_GRACE_MS } from '../../schedule/job-periods.js';
+import type { ReportedJob } from '../job-attention.js';
+import type { JobRun } from '../job-status.js';
+import { adviseOnRemoval, CLI, commandFor } from './advised-commands.js';
+import { adviseOnIncomplete } from './incomplete-run-advice.js';
+import { describeError, describeFirstTime, explainIncomplete } from './incomplete-runs.js';
+
+/* Why a job has had no success for too long, and that it has one again. */
+
+/** Returns why a job is overdue and what to do, without its name. */
+export function explainOverdue(job: ReportedJob, flags: string): string {
+  const { lastSuccess, incomplete, runs } = job;
+  const hasLaterRetry = job.record?.requests?.some(
+    ({ state, token, at }) => state === 'done' && token > 0 && at > Number(lastSuccess ?? 0),
+  );
+  const since = lastSuccess ? `since ${formatTime(lastSuccess)}` : 'yet';
+  const summary = `${hasLaterRetry ? 'apart from retries of earlier runs, ' : ''}no run has succeeded ${since}.`;
+  if (!incomplete || (runs[0]?.result === 'running' && !job.interruptions))
+    return `${summary} ${describeLastRun(job, flags)}`;
+  const run = `The run for ${describeFirstTime(incomplete)} is not completed`;
+  return `${summary} ${run}: ${explainIncomplete(job)}${adviseOnIncomplete(job, flags)}`;
+}
+
+function describeLastRun(job: ReportedJob, flags: string): string {
+  const { name, hasJob } = job;
+  const [run] = job.runs;
+  const advice = hasJob
+    ? `This instance has the job, and starts it at its next time if its key is free. \`${CLI} ls${flags}\` shows which process holds a key.`
+    : `${adviseOnRemoval(commandFor(name, flags))} Otherwise, start an instance that has it.`;
+  if (!run) return `It has never started. ${advice}`;
+  const lastRun = `The last run ${describeStartAndEnd(job, run)}`;
+  if (run.result !== 'running') return `${lastRun} ${advice}`;
+  // A run that has only just started is not the reason why the job is overdue.
+  const mayHang = (job.runningMs ?? Infinity) >= OVERDUE_GRACE_MS;
+  return `${describeEarlierFailure(job)}${lastRun} ${mayHang ? HANGING_ADVICE : 'If it succeeds, the job is no longer overdue.'}`;
+}
+
+/** A job that keeps failing can become overdue just after another run has started. Ends with a space, or is empty. */
+function describeEarlierFailure(job: ReportedJob): string {
+  const run = job.runs.find(({ result }) => result === 'failed' || result === 'lost');
+  if (!run || Number(run.startedAt) < Number(job.lastSuccess ?? 0)) return '';
+  return `An earlier run ${describeStartAndEnd(job, run)} `;
+}
+
+/** Continues a sentence whose subject is the run. */
+function describeStartAndEnd(job: ReportedJob, run: JobRun): string {
+  const start = `started at ${formatTime(run.startedAt)} on ${run.pod} (pid ${run.pid})`;
+  switch (run.result) {
+    case 'running':
+      return `${start}, and has not ended.`;
+    case 'failed':
+      return `${start}, and failed${run.error === undefined ? '' : ` (${run.error})`}. ${describeError(job, undefined)}`;
+    case 'lost':
+      return `${start}, and was interrupted.`;
+    case 'done':
+      return `${start}. Since then, no instance has started it.`;
+  }
+}
+
+export function describeRecovery(name: string): string {
+  return `The scheduled job ${name} runs again.`;
+}

@@ -1,0 +1,25 @@
+import { formatTime } from '../../../common/errors.js';
+import { MOST_REQUESTS } from '../../record/job-record.js';
+import type { Attention } from '../job-attention.js';
+
+/* Why the retry that an operator asks for is refused. */
+
+export function describeFullRequests(oldestTime: number): string {
+  return `a job keeps ${MOST_REQUESTS} requests, and the one for ${formatTime(new Date(oldestTime))} is still open. Wait for its run, or resolve it.`;
+}
+
+export const SUMMARY_RETRY =
+  'completed runs lie between those that were given up. Ask for each open run by its time, with `--at` or `{ at }`, and then mark the range as resolved.';
+
+export const UNCOUNTED_RETRY =
+  'only an instance that has the job can find the first open run of this range. Try again in a few seconds, or give the time with `--at` or `{ at }`.';
+
+export const UNKNOWN_RETRY =
+  'it is unknown whether a run has completed this time. It is too old, its schedule was off or not deployed yet, an earlier release has handled it or has had the job since, or the lock store has lost data or could not record runs. Look at your own data. If the work is not done, ask again without `--if-incomplete` or `ifIncomplete`.';
+
+export function describeRefusedRetry({ isLoop }: Attention): string {
+  const rule = isLoop
+    ? 'a loop can be repeated only for its latest scheduled time, and within the `catchUp` that it had then. Otherwise, the marks of its completed calls may have expired.'
+    : 'only a `@Cron` method with an expression, and without its own `once` or `oncePerTick`, can be repeated.';
+  return `${rule} Do the work in another way, and mark the run as resolved.`;
+}
