@@ -43,6 +43,7 @@ export const PHRASES = {
   unsupportedVersion: 'is not supported',
   unknownOption: 'not a known option',
   droppedEvent: 'Dropped an event for',
+  returnedHandler: 'protects nothing',
 
   // Guarded writes
   noTransaction: 'without a transaction',
