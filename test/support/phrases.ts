@@ -43,7 +43,7 @@ export const PHRASES = {
   unsupportedVersion: 'is not supported',
   unknownOption: 'not a known option',
   droppedEvent: 'Dropped an event for',
-  returnedHandler: 'protects nothing',
+  returnedHandler: 'returns a handler',
 
   // Guarded writes
   noTransaction: 'without a transaction',

@@ -1,19 +1,25 @@
 import { OncePerMethod } from '../../common/once-per-method.js';
 import { messageOf } from '../../common/redact.js';
 import { isServerSentEvents } from '../internals/handler-metadata.js';
+import type { LockedMethod } from '../locked-method.js';
 import type { HttpResponse } from './http-response.js';
 import { logger } from './logger.js';
-import type { MethodCall } from './method-call.js';
 
 /*
  * A middleware or an interceptor can answer a request before its handler has the lock. If that answer reports no error,
  * the client may expect the work to be done, and only the log can say that it wasn't.
  */
 
+interface RouteCall {
+  readonly method: LockedMethod;
+  readonly handler: object;
+  readonly instanceName: string;
+}
+
 const droppedCalls = new OncePerMethod(logger);
 
 /** For a call that didn't get its lock, although its caller still waited for it. */
-export function reportDroppedCall(call: MethodCall, response: HttpResponse, error: unknown): void {
+export function reportDroppedCall(call: RouteCall, response: HttpResponse, error: unknown): void {
   if (response.isAccepted) {
     logger.error(`${call.instanceName} did not run, although its request was answered with 202. ${messageOf(error)}`);
   } else if (response.hasStarted) {
@@ -23,14 +29,14 @@ export function reportDroppedCall(call: MethodCall, response: HttpResponse, erro
 }
 
 /** For an Observable whose caller has unsubscribed before it got its lock. That caller answers a moment later. */
-export function reportCancelledCall(call: MethodCall, response: HttpResponse): void {
+export function reportCancelledCall(call: RouteCall, response: HttpResponse): void {
   response.onEnd(() => {
     // An interceptor with `retry` calls the handler again.
     if (!response.hasHandlerRun) warnIfAnswered(call, response, 'make it async, answer with 202 and set `wait`');
   });
 }
 
-function warnIfAnswered(call: MethodCall, response: HttpResponse, advice: string): void {
+function warnIfAnswered(call: RouteCall, response: HttpResponse, advice: string): void {
   const status = response.successStatus;
   // An open event stream gets the refusal as an event.
   if (status === undefined || isServerSentEvents(call.handler)) return;
