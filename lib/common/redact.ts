@@ -4,6 +4,9 @@ const LONGEST_SHOWN = 80;
 const SERVER_URL = /\b(?!file:|webpack:)[a-z][a-z\d+]{0,19}:\/\/\S+/gi;
 /** It ends at its first quote if that ends a string of JSON, and no host follows it. */
 const URL_IN_JSON = /\b[a-z][a-z\d+]{0,19}:\/\/[^\s"]*(?:(?<!\\)(?="(?:[,}\]]|$)(?![^"]*@))|\S*)/gi;
+const LONGEST_URL_WITH_JSON = 2000;
+/** The configuration of a request has its headers and its login after its URL. */
+const SECRET_FIELD = /((?:key|pass|secret|token|auth|cookie|credential|signature)[\w-]{0,20}(?:":|=)).*/i;
 const CLOSING_PUNCTUATION = /['`)\]}>.,:]{0,4}$/;
 /** A segment of a path with this length can be a token, as in the URL of a webhook. */
 const LONG_SEGMENT = /\/[^/;&?#]{20,}/g;
@@ -43,7 +46,13 @@ export function messageOf(error: unknown): string {
 export function stackOf(error: unknown): string {
   const stack = isError(error) || lacksText(error) ? findError(error)?.stack : undefined;
   const text = typeof stack === 'string' && stack !== '' ? stack : describeThrown(error, (part) => part);
-  return withoutPasswords(text, (word) => word.replace(URL_IN_JSON, withoutSecrets));
+  return withoutPasswords(text, withPathAndJson);
+}
+
+/** Keeps the path of a URL, and the JSON after it up to a field that can be a secret. */
+function withPathAndJson(word: string): string {
+  if (word.length > LONGEST_URL_WITH_JSON) return withoutCredentials(word);
+  return word.replace(URL_IN_JSON, withoutSecrets).replace(SECRET_FIELD, '$1…');
 }
 
 function withoutPaths(text: string): string {

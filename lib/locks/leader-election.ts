@@ -247,16 +247,12 @@ class LeaderLock extends ReentrantLock {
   /** Whether the error says only that this leadership has ended. */
   isAbortOrLoss(error: unknown): boolean {
     if (error instanceof LockLostError) return error.key === this.key;
-    const { code, config, cause } = Object(error) as {
-      code?: unknown;
-      config?: { signal?: AbortSignal };
-      cause?: unknown;
-    };
-    const isFromAxios = code === 'ERR_CANCELED';
-    if (!isFromAxios && !isAbortError(error)) return false;
-    // Node.js passes the reason of the signal as the cause, and axios the signal. A last save can have its own timeout.
-    const reason: unknown = isFromAxios ? config?.signal?.reason : cause;
-    return reason === undefined || reason === this.signal.reason || isAbortError(reason);
+    const { code, config } = Object(error) as { code?: unknown; config?: { signal?: AbortSignal } };
+    // axios has this code for each cancelled request, also for a last save with its own timeout.
+    if (code === 'ERR_CANCELED') return this.signal.aborted && config?.signal?.reason === this.signal.reason;
+    if (!isAbortError(error)) return false;
+    // Node.js passes the reason of the signal as the cause. For a last save, that can be its own timeout.
+    return error.cause === undefined || error.cause === this.signal.reason || isAbortError(error.cause);
   }
 }
 

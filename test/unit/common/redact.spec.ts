@@ -63,6 +63,12 @@ it.each([
   ['{"url":"https://shop.test/find?a=\\",secret"}', '{"url":"https://shop.test/find?…}'],
   ['No amqp://shop:12/secret@broker today', 'No … today'],
   ['No amqp://shop:12",secret@broker today', 'No amqp://broker today'],
+  [
+    '{"url":"https://a.test/x?a=1","status":401,"x-api-key":"abc"}',
+    '{"url":"https://a.test/x?…","status":401,"x-api-key":…',
+  ],
+  ['{"url":"https://a.test/x?a=1","auth":{"user":"a","pass":"abc"}}', '{"url":"https://a.test/x?…","auth":…'],
+  ['https://a.test/apikey=abc/rates failed', 'https://a.test/apikey=… failed'],
   ['No route to shop:secret@db:5432', 'No route to shop:…@db:5432'],
   ['Cannot load file:///app/node_modules/@shop/tax.js', 'Cannot load file:///app/node_modules/@shop/tax.js'],
   ['In webpack://app/node_modules/@shop/tax.js', 'In webpack://app/node_modules/@shop/tax.js'],
@@ -71,6 +77,10 @@ it.each([
   ["Command failed: psql host=db password='top secret'", 'Command failed: psql host=db password=…'],
 ])('A stack keeps the reason in %s', (message, shown) => {
   expect(stackOf(new Error(message)).split('\n')[0]).toBe(`Error: ${shown}`);
+});
+
+it('A stack has only the host of a URL that a long text follows without a space', () => {
+  expect(stackOf(`no https://a.test/x?a=1","rows":[${'1,'.repeat(5000)}]`)).toBe('no https://a.test');
 });
 
 it('Only a stack keeps the path of a URL with a query', () => {
