@@ -5,8 +5,9 @@ const SERVER_URL = /\b(?!file:|webpack:)[a-z][a-z\d+]{0,19}:\/\/\S+/gi;
 /** It ends at its first quote if that ends a string of JSON, and no host follows it. */
 const URL_IN_JSON = /\b[a-z][a-z\d+]{0,19}:\/\/[^\s"]*(?:(?<!\\)(?="(?:[,}\]]|$)(?![^"]*@))|\S*)/gi;
 const LONGEST_URL_WITH_JSON = 2000;
-/** The configuration of a request has its headers and its login after its URL. */
-const SECRET_FIELD = /((?:key|pass|secret|token|auth|cookie|credential|signature)[\w-]{0,20}(?:":|=)).*/i;
+/** The configuration of a request has its headers and its body after its URL, also as pairs or as JSON in JSON. */
+const SECRET_FIELD =
+  /((?:key|pass|secret|token|auth|cookie|credential|signature|session|jwt)[\w-]{0,20}(?:\\{0,9}"[:,]|=)).*/i;
 const CLOSING_PUNCTUATION = /['`)\]}>.,:]{0,4}$/;
 /** A segment of a path with this length can be a token, as in the URL of a webhook. */
 const LONG_SEGMENT = /\/[^/;&?#]{20,}/g;

@@ -68,6 +68,11 @@ it.each([
     '{"url":"https://a.test/x?…","status":401,"x-api-key":…',
   ],
   ['{"url":"https://a.test/x?a=1","auth":{"user":"a","pass":"abc"}}', '{"url":"https://a.test/x?…","auth":…'],
+  [
+    JSON.stringify({ url: 'https://a.test/x?a=1', data: JSON.stringify({ password: 'abc' }) }),
+    '{"url":"https://a.test/x?…","data":"{\\"password\\":…',
+  ],
+  ['["https://a.test/x?a=1",[["X-Session-Id","abc"]]]', '["https://a.test/x?…",[["X-Session-Id",…'],
   ['https://a.test/apikey=abc/rates failed', 'https://a.test/apikey=… failed'],
   ['No route to shop:secret@db:5432', 'No route to shop:…@db:5432'],
   ['Cannot load file:///app/node_modules/@shop/tax.js', 'Cannot load file:///app/node_modules/@shop/tax.js'],
