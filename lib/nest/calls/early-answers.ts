@@ -21,7 +21,9 @@ const droppedCalls = new OncePerMethod(logger);
 /** For a call that didn't get its lock, although its caller still waited for it. */
 export function reportDroppedCall(call: RouteCall, response: HttpResponse, error: unknown): void {
   if (response.isAccepted) {
-    logger.error(`${call.instanceName} did not run, although its request was answered with 202. ${messageOf(error)}`);
+    logger.error(
+      `A call of ${call.instanceName} did not run, although its request was answered with 202. ${messageOf(error)}`,
+    );
   } else if (response.hasStarted) {
     // A middleware such as `compression` ends the answer a moment later.
     response.onEnd(() => warnIfAnswered(call, response, 'answer with 202 and set `wait`'));
@@ -30,16 +32,15 @@ export function reportDroppedCall(call: RouteCall, response: HttpResponse, error
 
 /** For an Observable whose caller has unsubscribed before it got its lock. That caller answers a moment later. */
 export function reportCancelledCall(call: RouteCall, response: HttpResponse): void {
-  response.onEnd(() => {
-    // An interceptor with `retry` calls the handler again.
-    if (!response.hasHandlerRun) warnIfAnswered(call, response, 'make it async, answer with 202 and set `wait`');
-  });
+  response.onEnd(() => warnIfAnswered(call, response, 'make it async, answer with 202 and set `wait`'));
 }
 
 function warnIfAnswered(call: RouteCall, response: HttpResponse, advice: string): void {
   const status = response.successStatus;
   // An open event stream gets the refusal as an event.
   if (status === undefined || isServerSentEvents(call.handler)) return;
+  // An interceptor with `retry` calls the handler again.
+  if (response.hasHandlerRun) return;
   droppedCalls.warn(
     call.method,
     `${call.instanceName} did not run, because its request was answered with the status ${status} before it got its lock. ` +

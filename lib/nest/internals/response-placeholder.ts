@@ -1,17 +1,15 @@
-import { randomInt } from 'node:crypto';
-
-const ID_LIMIT = 2 ** 48;
-
 const responses = new Map<number, WeakRef<object>>();
 const collected = new FinalizationRegistry<number>((id) => responses.delete(id));
+/** It starts at random, so that no argument from a client can name a response. */
+let lastId = Math.floor(Math.random() * 2 ** 48);
 
 /**
  * Carries a response past the decorators above `@WithLock`, which may log their arguments. It has only a number, so that
  * it shows nothing of the request, and still works after a decorator has copied it.
  */
 export class Placeholder {
-  /** The name explains the argument in a log. It is random, so that no other argument can name a response. */
-  readonly addedByWithLock = randomInt(1, ID_LIMIT);
+  /** The name explains the argument in a log. */
+  readonly addedByWithLock = ++lastId;
 
   constructor(response: object) {
     responses.set(this.addedByWithLock, new WeakRef(response));
