@@ -25,7 +25,7 @@ const failures = new WeakMap<NodeFailure, Failure>();
 export function toNodeFailure(
   node: string,
   failure: Failure,
-  details?: Pick<NodeFailure, 'untilMs' | 'backlogMs' | 'wasDisconnected'>,
+  details?: Omit<NodeFailure, 'node' | 'reason' | 'permanent' | 'blockedMs'>,
 ): NodeFailure {
   const fields = { node, ...toFailure(failure.reason, failure.blockedMs), ...details };
   return remember(isPermanentFailure(failure) ? { ...fields, permanent: true } : fields, failure);

@@ -195,7 +195,7 @@ describe('A decorator that replaces a method by a getter', () => {
   const Bound: Decorator = (_, name, { value }) => ({
     configurable: true,
     get(this: object) {
-      Object.defineProperty(this, name, { value: value.bind(this) });
+      Object.defineProperty(this, name, { value: value.bind(this), configurable: true });
       return Reflect.get(this, name);
     },
   });
