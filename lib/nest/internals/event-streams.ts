@@ -1,7 +1,7 @@
 import { RouterResponseController } from '@nestjs/core/router/router-response-controller.js';
 import type { ServerResponse } from 'node:http';
 import { isPromise } from 'node:util/types';
-import { catchError, EMPTY, filter, isObservable, throwError } from 'rxjs';
+import { EMPTY, isObservable, Observable } from 'rxjs';
 
 interface ResponseController {
   /** @param result an Observable. Newer versions also pass a promise of one. */
@@ -36,9 +36,15 @@ export function patchEventStreams(mapError: (error: unknown) => unknown): void {
     const prepare = (events: unknown): unknown => {
       if (events === undefined && skippedResponses.has(response)) return EMPTY;
       if (!isObservable(events)) return events;
-      return events.pipe(
-        filter((event) => event !== undefined || !skippedResponses.has(response)),
-        catchError((error: unknown) => throwError(() => (response.headersSent ? mapError(error) : error))),
+      // rxjs 7.1 has its operators in another entry point, which ES modules can't import.
+      return new Observable((subscriber) =>
+        events.subscribe({
+          next: (event) => {
+            if (event !== undefined || !skippedResponses.has(response)) subscriber.next(event);
+          },
+          error: (error: unknown) => subscriber.error(response.headersSent ? mapError(error) : error),
+          complete: () => subscriber.complete(),
+        }),
       );
     };
     return sse.call(this, isPromise(result) ? result.then(prepare) : prepare(result), response, ...further);
