@@ -33,8 +33,8 @@ export async function startRoutes(
   Controller()(controller);
   const logs: string[] = [];
   const note = (message: unknown): void => {
-    // @nestjs/observe logs random ids for work that outlasts its request.
-    if (!/traceId|enableShutdownHooks/.test(String(message))) logs.push(String(message));
+    // @nestjs/observe logs random ids for work that outlasts its request, and Nest 10 warns of a slow machine.
+    if (!/traceId|enableShutdownHooks|ms to serialize/.test(String(message))) logs.push(String(message));
   };
   const logger = { log: () => {}, warn: note, error: note };
   const imports = [DistributedLockModule.forRoot({ store: new MemoryStore() }), ...(metadata.imports ?? [])];
