@@ -1,7 +1,7 @@
 import { RouterResponseController } from '@nestjs/core/router/router-response-controller.js';
 import type { ServerResponse } from 'node:http';
 import { isPromise } from 'node:util/types';
-import { EMPTY, isObservable, Observable } from 'rxjs';
+import { EMPTY, isObservable, Observable, Subscriber } from 'rxjs';
 
 interface ResponseController {
   /** @param result an Observable. Newer versions also pass a promise of one. */
@@ -37,15 +37,18 @@ export function patchEventStreams(mapError: (error: unknown) => unknown): void {
       if (events === undefined && skippedResponses.has(response)) return EMPTY;
       if (!isObservable(events)) return events;
       // rxjs 7.1 has its operators in another entry point, which ES modules can't import.
-      return new Observable((subscriber) =>
-        events.subscribe({
-          next: (event) => {
+      return new Observable((subscriber) => {
+        const forwarder = new Subscriber<unknown>({
+          next: (event: unknown) => {
             if (event !== undefined || !skippedResponses.has(response)) subscriber.next(event);
           },
           error: (error: unknown) => subscriber.error(response.headersSent ? mapError(error) : error),
           complete: () => subscriber.complete(),
-        }),
-      );
+        });
+        // This comes first, so that a synchronous source stops as soon as Nest unsubscribes.
+        subscriber.add(forwarder);
+        events.subscribe(forwarder);
+      });
     };
     return sse.call(this, isPromise(result) ? result.then(prepare) : prepare(result), response, ...further);
   };
