@@ -73,7 +73,8 @@ describe('During a shutdown', () => {
         });
       }
 
-      beforeApplicationShutdown(): void {
+      // Since 12.0.2, @nestjs/bullmq waits for its jobs in this hook, so no later one could end the job.
+      onModuleDestroy(): void {
         setTimeout(() => timeIsOver.resolve(), 400);
       }
     }
