@@ -91,8 +91,16 @@ function timersOf(functions: () => Pick<typeof real, 'setTimeout' | 'clearTimeou
   const start: Timers['start'] = (callback, delayMs, keepAlive = false) => {
     if (delayMs > LONGEST_DELAY_MS) return startLong(callback, delayMs, keepAlive);
     const { setTimeout, clearTimeout } = functions();
+    let state = 'starting' as 'starting' | 'started' | 'skipped';
+    const fire = (): void => {
+      if (state === 'started') callback();
+      else state = 'skipped';
+    };
     // Most timers serve several calls. Code that awaits a timer continues in its own context.
-    const timer = background.runInAsyncScope(() => setTimeout(callback, delayMs));
+    const timer = background.runInAsyncScope(() => setTimeout(fire, delayMs));
+    // A test can skip its own pauses with a spy that calls back at once. A lock would then be renewed without end.
+    if (state === 'skipped') return realRuntime.timers.start(callback, delayMs, keepAlive);
+    state = 'started';
     if (!keepAlive) timer.unref();
     return () => clearTimeout(timer);
   };

@@ -95,3 +95,18 @@ describe('under fake timers that the test does not advance', () => {
     await redis.stop();
   });
 });
+
+it('An application and its locks work beside a spy on setTimeout that calls back at once', async () => {
+  const spy = jest.spyOn(globalThis, 'setTimeout').mockImplementation(((callback: () => void) => callback()) as never);
+  try {
+    const imports = [LockingTestingModule.forRoot()];
+    const app = await Test.createTestingModule({ imports, providers: [BillingService] }).compile();
+    await app.init();
+    await app.get(BillingService).stuck();
+    expect(await withLocks(new BillingService()).bill()).toBe('billed');
+    await app.get(TestLocks).expectFree('job:stuck');
+    await app.close();
+  } finally {
+    spy.mockRestore();
+  }
+});

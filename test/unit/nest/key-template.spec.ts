@@ -86,6 +86,10 @@ describe('KeyTemplate', () => {
     expect(fill('k:{0}', value)).toBe(`k:${text}`);
   });
 
+  it('takes a date that Node has created outside of the sandbox of Jest', () => {
+    expect(fill('k:{0}', structuredClone(new Date(0)))).toBe(fill('k:{0}', new Date(0)));
+  });
+
   it('only escapes the separators in a value', () => {
     expect(fill('k:{0}', 'ÄÖ 日本 👩‍👧 a/b#c')).toBe('k:ÄÖ 日本 👩‍👧 a/b#c');
     expect(fill('k:{0}', '100%:x')).toBe('k:100%25%3Ax');
