@@ -85,6 +85,14 @@ describe('LockingTestingModule', () => {
       await app.close();
     });
 
+    it('reports the key of a semaphore, whichever slot a call gets', async () => {
+      const { app, locks } = await start();
+      const takeSlot = () => app.get(LockManager).acquire('pool', { slots: 3 });
+      const taken = await locks.takenDuring(async () => [await takeSlot(), await takeSlot(), await takeSlot()]);
+      expect(taken).toEqual(['pool', 'pool', 'pool']);
+      await app.close();
+    });
+
     it('finds each slot of a key, and takes one at a time', async () => {
       const { app, locks } = await start();
       const takeSlot = () => app.get(LockManager).acquire('pool', { slots: 3 });
@@ -92,11 +100,11 @@ describe('LockingTestingModule', () => {
       await using _ = await locks.holdElsewhere('pool:other');
       for (const remaining of [2, 1, 0]) {
         await locks.expectLocked('pool');
+        await expect(locks.expectFree('pool')).rejects.toThrow(/it is held/);
         await locks.loseLock('pool');
         expect(holders.filter(({ held }) => held)).toHaveLength(remaining);
-        // Like `isLocked`, this looks only at the first slot.
-        await locks.expectFree('pool');
       }
+      await locks.expectFree('pool');
       await expect(locks.expectLocked('pool')).rejects.toThrow(/the key is free/);
       await expect(locks.loseLock('pool')).rejects.toThrow(/the key is free/);
       await app.close();
