@@ -23,7 +23,7 @@ import { isQueueProcessor } from './internals/queue-workers.js';
 import { addRouteArguments, type ArgumentFactory } from './internals/route-arguments.js';
 import { checkMessageHandler } from './internals/startup-check.js';
 import { decoratedMethod, describeMethod, lockedMethods, type LockedMethod, type MethodName } from './locked-method.js';
-import { explainHiddenManager } from './manager-injection.js';
+import { completeInjections, explainHiddenManager } from './manager-injection.js';
 import { roleOf } from './method-role.js';
 
 /** The prototypes of the classes that have no misuse. */
@@ -66,6 +66,7 @@ function prepareRoutes(controller: Type): void {
  */
 export function bindLockManagers(modules: ModulesContainer, selected: Iterable<NestModule>): void {
   for (const module of selected) {
+    completeInjections(module);
     for (const collection of [module.controllers, module.providers, module.injectables]) {
       for (const wrapper of collection.values() as Iterable<InstanceWrapper>) {
         if (wrapper.isAlias) continue;

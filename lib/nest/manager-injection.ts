@@ -15,6 +15,7 @@ import {
   type InstanceWrapper,
   type NestModule,
 } from './internals/container.js';
+import { hideIncompleteProperties } from './internals/dependencies.js';
 
 /** The names of the lock managers that a class needs. Subclasses inherit them. */
 const MANAGERS = Symbol.for('nestjs-fenced-lock: managers of a class');
@@ -51,9 +52,8 @@ export function refuseMissingManagers(modules: ModulesContainer, selected: Itera
     const wrappers = [module.controllers, module.providers, module.injectables].flatMap(
       (collection) => [...collection.values()] as InstanceWrapper[],
     );
-    for (const { metatype, isNotMetatype } of wrappers) {
-      if (isNotMetatype || !metatype?.prototype) continue;
-      for (const manager of managersOf(metatype.prototype as object)) {
+    for (const wrapper of wrappers) {
+      for (const manager of managersOfProvider(wrapper)) {
         if (findProvider(module, lockManagerToken(manager))) continue;
         const remedy =
           explainHiddenManager(modules, manager) ??
@@ -61,10 +61,19 @@ export function refuseMissingManagers(modules: ModulesContainer, selected: Itera
             `in the application, import ${importOf(manager)} in the root module.`;
         throw new LockOptionsError(
           'use of a lock in',
-          metatype.name,
+          wrapper.metatype!.name,
           `its module can't inject the lock manager; ${remedy}`,
         );
       }
+    }
+  }
+}
+
+/** Makes Nest inject all properties into each instance of a class with a lock, also if it creates several at once. */
+export function completeInjections(module: NestModule): void {
+  for (const collection of [module.controllers, module.providers, module.injectables, module.middlewares]) {
+    for (const wrapper of collection.values() as Iterable<InstanceWrapper>) {
+      if (managersOfProvider(wrapper).length > 0) hideIncompleteProperties(wrapper, module);
     }
   }
 }
@@ -77,6 +86,10 @@ export function explainHiddenManager(modules: ModulesContainer, manager: string 
   return owners.some(({ isGlobal }) => isGlobal)
     ? `before Nest 10.1, a lazy module can't use global modules. Update @nestjs/core, or ${remedy}`
     : `${importOf(manager)} is not global. Remove \`isGlobal: false\`, or ${remedy}`;
+}
+
+function managersOfProvider({ metatype, isNotMetatype }: InstanceWrapper): readonly (string | undefined)[] {
+  return isNotMetatype || !metatype?.prototype ? [] : managersOf(metatype.prototype as object);
 }
 
 function managersOf(target: object): readonly (string | undefined)[] {

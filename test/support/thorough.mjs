@@ -27,6 +27,7 @@ export function onlyIfThorough(cases) {
 /** The files of test/integration/nest that depend most on the version of Nest. */
 export const VERSION_TESTS = [
   'module',
+  'injection',
   'early-modules',
   'lazy-modules',
   'http',
