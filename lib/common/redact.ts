@@ -2,15 +2,13 @@ import { toPrintable } from './printable.js';
 
 const LONGEST_SHOWN = 80;
 const SERVER_URL = /\b(?!file:|webpack:)[a-z][a-z\d+]{0,19}:\/\/\S+/gi;
-/** It ends at its first quote if that ends a string of JSON, and no host follows it. */
-const URL_IN_JSON = /\b[a-z][a-z\d+]{0,19}:\/\/[^\s"]*(?:(?<!\\)(?="(?:[,}\]]|$)(?![^"]*@))|\S*)/gi;
-const LONGEST_URL_WITH_JSON = 2000;
-/** The configuration of a request has its headers and its body after its URL, also as pairs or as JSON in JSON. */
-const SECRET_FIELD =
-  /((?:key|pass|secret|token|auth|cookie|credential|signature|session|jwt)[\w-]{0,20}(?:\\{0,9}"[:,]|=)).*/i;
-const CLOSING_PUNCTUATION = /['`)\]}>.,:]{0,4}$/;
+const WEB_URL = /\b(?:http|ws)s?:\/\/[^\s"]+/gi;
+const POSITION_IN_FRAME = /:\d+:\d+\)?$/;
+const UUID = /[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}/i;
+/** The secret after such a label can continue behind the next space. */
+const OPEN_LABEL = /(?:password|passwd|pwd)(?:=|":)|(?:password:|secret:|token":|Bearer)$/i;
 /** A segment of a path with this length can be a token, as in the URL of a webhook. */
-const LONG_SEGMENT = /\/[^/;&?#]{20,}/g;
+const LONG_SEGMENT = /(?<!:\/)\/[^/;&?#]{20,}/g;
 /** The query, the fragment, and parameters after another separator. */
 const PARAMETERS = /([;&?#]).*/;
 const PASSWORD_TO_END_OF_LINE = /((?:password|passwd|pwd)(?:\s*=|":)).*/gi;
@@ -40,24 +38,34 @@ export function describeValue(value: unknown): string {
 
 /** Returns the message of an error from outside this module, without the credentials in it. */
 export function messageOf(error: unknown): string {
-  return redact(error instanceof Error ? error.message : describeThrown(error, withoutPaths));
+  if (error instanceof Error) return redact(error.message);
+  return redact(lacksText(error) ? withoutPasswords(describeThrown(error), withoutCredentials) : String(error));
 }
 
-/** Describes an error of the application with its stack. It keeps more text than `messageOf`, such as JSON and paths. */
+/** Describes an error of the application with its stack. It keeps more text than `messageOf`, such as paths. */
 export function stackOf(error: unknown): string {
   const stack = isError(error) || lacksText(error) ? findError(error)?.stack : undefined;
-  const text = typeof stack === 'string' && stack !== '' ? stack : describeThrown(error, (part) => part);
-  return withoutPasswords(text, withPathAndJson);
+  const text = typeof stack === 'string' && stack !== '' ? stack : describeThrown(error);
+  return withoutPasswords(text, withoutJson).replace(WEB_URL, withoutTokens);
 }
 
-/** Keeps the path of a URL, and the JSON after it up to a field that can be a secret. */
-function withPathAndJson(word: string): string {
-  if (word.length > LONGEST_URL_WITH_JSON) return withoutCredentials(word);
-  return word.replace(URL_IN_JSON, withoutSecrets).replace(SECRET_FIELD, '$1…');
+/** Drops the JSON after a URL. Only a scheme such as `s3` keeps its path, because that of a web address can be a key. */
+function withoutJson(word: string): string {
+  const [address = ''] = word.split('"', 1);
+  const json = word.slice(address.length);
+  const label = OPEN_LABEL.exec(json)?.[0];
+  const end = label ? ` ${label}` : '';
+  const url = json.includes('@') || hasPassword(json) ? undefined : parseIfCertain(address);
+  if (!url) return `…${end}`;
+  const path = address.search(WEB_URL) === 0 ? '' : `${url.pathname}${url.search}${url.hash}`;
+  const shown = `${url.host.replace(/=.*/, '=…')}${path}`.replace(PARAMETERS, '$1…').replace(LONG_SEGMENT, '/…');
+  return `${url.protocol}//${shown}${end}`;
 }
 
-function withoutPaths(text: string): string {
-  return withoutPasswords(text, withoutCredentials);
+/** Hides the long segments of a web address. A UUID usually names a record, and Deno loads code from such addresses. */
+function withoutTokens(address: string): string {
+  if (POSITION_IN_FRAME.test(address)) return address;
+  return address.replace(LONG_SEGMENT, (segment) => (segment.replace(UUID, '').match(LONG_SEGMENT) ? '/…' : segment));
 }
 
 /** @param clean gets the text from a URL to the next space, if that can contain a secret */
@@ -81,12 +89,12 @@ function isError(value: unknown): value is Error {
 }
 
 /** Shows only the fields of a plain object that describe an error, because any other one can be a password. */
-function describeThrown(thrown: unknown, clean: (text: string) => string): string {
+function describeThrown(thrown: unknown): string {
   if (!lacksText(thrown)) return String(thrown);
   const inner = findError(thrown);
-  if (inner) return clean(String(inner));
+  if (inner) return String(inner);
   const parts = ERROR_FIELDS.map((name) => thrown[name]).filter((value) => ['string', 'number'].includes(typeof value));
-  return clean(parts.join(': ')) || `an object with the fields { ${shorten(Object.keys(thrown).join(', '))} }`;
+  return parts.join(': ') || `an object with the fields { ${shorten(Object.keys(thrown).join(', '))} }`;
 }
 
 /** Whether `String()` would throw, or say nothing about the value. */
@@ -124,15 +132,6 @@ export function describeParameter(name: string, url = ''): string {
 function withoutCredentials(address: string): string {
   const url = parseIfCertain(address);
   return url ? `${url.protocol}//${url.host}` : '…';
-}
-
-/** Like `withoutCredentials`, but keeps the short segments of the path, and the punctuation after the URL. */
-function withoutSecrets(text: string): string {
-  const end = text.search(CLOSING_PUNCTUATION);
-  const url = parseIfCertain(text.slice(0, end));
-  if (!url) return `…${text.slice(end)}`;
-  const withoutParameters = `${url.host}${url.pathname}${url.search}${url.hash}`.replace(PARAMETERS, '$1…');
-  return `${url.protocol}//${withoutParameters.replace(LONG_SEGMENT, '/…')}${text.slice(end)}`;
 }
 
 /** Returns undefined if the host isn't certain, because a password can contain any character. */

@@ -41,39 +41,50 @@ it.each<[string, unknown, string]>([
 });
 
 it('A stack keeps its frames, but not the credentials in its message', () => {
-  const frame = '    at connect (file:///app/node_modules/@nestjs/microservices/client.js:1:2)';
+  const frame = [
+    '    at connect (file:///app/node_modules/@nestjs/microservices/client.js:1:2)',
+    '    at load (https://code.test/shop/monthly-report.service.ts:3:4)',
+    '    at https://code.test/shop/monthly-report.service.ts:5:6',
+  ].join('\n');
   const error = Object.assign(new Error(), { stack: `Error: no amqp://shop:secret@broker\n${frame}` });
   expect(stackOf(error)).toBe(`Error: no amqp://broker\n${frame}`);
 });
 
+const UUID = '3f2b8c1e-7a44-4d0b-9c55-0e6f1a2b3c4d';
+
 it.each([
-  ['{"code":"quota","help":"https://shop.test/?key=secret"}', '{"code":"quota","help":"https://shop.test/?…"}'],
+  // A web address with `@` or `=` before the next space keeps only its host.
+  ['{"code":"quota","help":"https://shop.test/?key=secret"}', '{"code":"quota","help":"https://shop.test'],
+  ['GET https://shop.test/rest/1/secret/deals?start=50 answered 403', 'GET https://shop.test answered 403'],
+  ['wss://shop.test/v2/secret?depth=5 was closed', 'wss://shop.test was closed'],
+  ['HTTPS://shop.test/apikey=secret/rates failed', 'https://shop.test failed'],
+  ['https://shop.test/cart;session=secret/secret', 'https://shop.test'],
+  ['https://shop.test/back#key=secret', 'https://shop.test'],
+  ['https://shop.test,key=secret', 'https://shop.test,key=…'],
+  ['https://shop.test/find?filter={"a":"b","key":"secret"}', 'https://shop.test'],
+  // Other schemes keep their path.
   ['s3://exports/day=3/part-1 is corrupt', 's3://exports/day=3/part-1 is corrupt'],
-  [
-    '{"url":"https://shop.test/orders?page=2","status":429,"by":"a@shop.test"}',
-    '{"url":"https://shop.test/orders?…","status":429,"by":"a@shop.test"}',
-  ],
-  ['["https://a.test/x?key=secret","amqp://shop:secret@b/y"]', '["https://a.test/x?…","amqp://b/y"]'],
-  ["Failed (at 'https://shop.test/orders?key=secret').", "Failed (at 'https://shop.test/orders?…')."],
-  ['https://shop.test/hooks/0123456789abcdefghij/send?wait=true', 'https://shop.test/hooks/…/send?…'],
-  ['https://shop.test/cart;session=secret/secret', 'https://shop.test/cart;…'],
+  [`amqp://shop:secret@broker/${UUID}/y?key=secret`, 'amqp://broker/…/y?…'],
   ['sqlserver://db;key=secret', 'sqlserver://db;…'],
-  ['https://shop.test/back#key=secret', 'https://shop.test/back#…'],
-  ['https://shop.test/find?filter={"a":"b","key":"secret"}', 'https://shop.test/find?…}'],
-  ['{"url":"https://shop.test/find?a=\\",secret"}', '{"url":"https://shop.test/find?…}'],
+  // All lose the JSON after them, whatever its fields are called.
+  ['{"url":"https://a.test/x?a=1","params":{"appid":"secret"}} failed', '{"url":"https://a.test failed'],
+  ['{"url":"https://a.test/login","data":"user=sync&pin=secret"}', '{"url":"https://a.test'],
+  ['{"url":"amqps://shop:secret@broker/orders","pin":"secret"}', '{"url":"amqps://broker/orders'],
+  ['{"url":"https://a.test/x?a=1","password":"top secret"}', '{"url":"https://a.test password":…'],
+  ['{"url":"https://a.test/x?a=1","h":"Bearer a-secret-that-is-long"}', '{"url":"https://a.test Bearer …'],
+  // A later `@` can end a password.
+  ['["https://a.test/x?key=secret","amqp://shop:secret@b/y"]', '["…'],
+  ['{"url":"https://a.test","pass":"top@secret"}', '{"url":"…'],
   ['No amqp://shop:12/secret@broker today', 'No … today'],
-  ['No amqp://shop:12",secret@broker today', 'No amqp://broker today'],
-  [
-    '{"url":"https://a.test/x?a=1","status":401,"x-api-key":"abc"}',
-    '{"url":"https://a.test/x?…","status":401,"x-api-key":…',
-  ],
-  ['{"url":"https://a.test/x?a=1","auth":{"user":"a","pass":"abc"}}', '{"url":"https://a.test/x?…","auth":…'],
-  [
-    JSON.stringify({ url: 'https://a.test/x?a=1', data: JSON.stringify({ password: 'abc' }) }),
-    '{"url":"https://a.test/x?…","data":"{\\"password\\":…',
-  ],
-  ['["https://a.test/x?a=1",[["X-Session-Id","abc"]]]', '["https://a.test/x?…",[["X-Session-Id",…'],
-  ['https://a.test/apikey=abc/rates failed', 'https://a.test/apikey=… failed'],
+  ['No amqp://shop:12",secret@broker today', 'No … today'],
+  // Any other web address loses only its long segments.
+  ['403: https://shop.test/hooks/0123456789abcdefghij/send', '403: https://shop.test/hooks/…/send'],
+  ['https://shop.test/bot12:0123456789abcdefghij/send', 'https://shop.test/…/send'],
+  ['["redis://a","wss://shop.test/0123456789abcdefghij",403]', '["redis://a","wss://shop.test/…",403]'],
+  [`https://shop.test/${UUID}0123456789abcdefghij`, 'https://shop.test/…'],
+  [`(https://a-shop-with-a-long-name.test/${UUID}.pdf).`, `(https://a-shop-with-a-long-name.test/${UUID}.pdf).`],
+  ['{"url":"https://a.test/x","reason":"quota"}', '{"url":"https://a.test/x","reason":"quota"}'],
+  ['s3://exports/orders-of-the-last-month is corrupt', 's3://exports/orders-of-the-last-month is corrupt'],
   ['No route to shop:secret@db:5432', 'No route to shop:…@db:5432'],
   ['Cannot load file:///app/node_modules/@shop/tax.js', 'Cannot load file:///app/node_modules/@shop/tax.js'],
   ['In webpack://app/node_modules/@shop/tax.js', 'In webpack://app/node_modules/@shop/tax.js'],
@@ -89,8 +100,8 @@ it('A stack has only the host of a URL that a long text follows without a space'
 });
 
 it('Only a stack keeps the path of a URL with a query', () => {
-  const thrown = { message: 'no https://shop.test/orders?key=secret' };
-  expect([stackOf(thrown), messageOf(thrown)]).toEqual(['no https://shop.test/orders?…', 'no https://shop.test']);
+  const thrown = { message: 'no s3://exports/orders?key=secret' };
+  expect([stackOf(thrown), messageOf(thrown)]).toEqual(['no s3://exports/orders?…', 'no s3://exports']);
 });
 
 it('A thrown object with its own text keeps its cause to itself', () => {
