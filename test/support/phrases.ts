@@ -22,6 +22,7 @@ export const PHRASES = {
   jobsRecovered: 'jobs can run again',
   notRecorded: 'jobs are not recorded',
   recordedAgain: 'jobs are recorded again',
+  dataLoss: 'The lock store has lost data',
   noInstanceWithJob: 'no instance runs this job',
 
   // Announcements that a run will start

@@ -5,6 +5,7 @@ import { OVERDUE_GRACE_MS } from '../schedule/job-periods.js';
 import type { JobContext } from '../job.js';
 import { recordIdOf } from '../record/job-record.js';
 import type { ScheduledJob } from '../record/registration.js';
+import { DataLossWarning } from './data-loss-warning.js';
 import { HistoryFailures } from './history-failures.js';
 import type { Move } from './history-migration.js';
 import { ArchiveCache, archiveLogOf, toArchiveEntry } from './job-archive.js';
@@ -41,6 +42,7 @@ export class JobHistory {
   isBesideEarlierRelease = false;
   readonly archived = new ArchiveCache((queries) => this.#archive!.read(queries).catch(throwHistoryError));
   readonly failures: HistoryFailures;
+  readonly dataLoss: DataLossWarning;
   /** The copies of events that each shared log had when it was last read or written. */
   readonly #copies = new Map<string, readonly string[]>();
   /** These requests have had no answer within `PATIENT_WAIT`. Until one has, they must not hold up each run for so long. */
@@ -48,6 +50,7 @@ export class JobHistory {
 
   constructor(private readonly context: JobContext) {
     this.failures = new HistoryFailures(context);
+    this.dataLoss = new DataLossWarning(context, () => this.now);
   }
 
   get isPaused(): boolean {

@@ -1,5 +1,5 @@
 import { LONGEST_MS } from '../../common/duration.js';
-import type { SharedLogs } from '../../stores/support/shared-logs.js';
+import { PartialLogs, type SharedLogs } from '../../stores/support/shared-logs.js';
 import type { JobLabel } from '../job-identity.js';
 import { emptyRecord, findCurrentSchedule, isPaused, recordIdOf, type JobRecord } from '../record/job-record.js';
 import type { Transition } from '../record/job-transitions.js';
@@ -33,6 +33,8 @@ import {
 
 /** An open dashboard asks again within this time, and then needs only the new events. */
 const KEEP_HISTORY_MS = 60_000;
+/** A record expires by the clock of a server, which can differ from those of its writer and its reader. */
+const EXPIRY_MARGIN_MS = 86_400_000;
 
 /** The state of a job in the memory of this instance. */
 export interface KnownJob {
@@ -159,6 +161,7 @@ export class JobRecords {
     const cachedJobs = jobs.map(({ record }) => this.#cachedOf(record.label));
     const writes = cachedJobs.map((cached) => cached.writes);
     const logs = await this.history.readLogs(cachedJobs.flatMap((cached) => recordLogsOf(cached, cached.id)));
+    this.#noteMissingRecords(cachedJobs, logs, readAt);
     for (const [index, cached] of cachedJobs.entries()) {
       const entries = entriesOfRecord(logs, recordLogOf(cached.id));
       const text = entries.join('\n');
@@ -175,6 +178,7 @@ export class JobRecords {
     const wanted = jobs?.map(({ record }) => this.#cachedOf(record.label));
     const writes = new Map((wanted ?? [...this.#cache.values()]).map((cached) => [cached, cached.writes]));
     const read = await this.history.readLogs(wanted && [...new Set(wanted.flatMap((cached) => this.#logsOf(cached)))]);
+    this.#noteMissingRecords([...writes.keys()], read, readAt);
     const logs = this.#toNeededLogs(read, wanted === undefined, isForPerson);
     const wantedTraits = wanted?.flatMap(({ record }) => traitsOf(record.label));
     const findExpected = (traits: readonly string[]) => this.expectedJobs(wantedTraits?.concat(traits));
@@ -200,7 +204,7 @@ export class JobRecords {
   #write(cached: CachedJob, isNeeded: () => boolean): Promise<void> {
     const write = async (): Promise<void> => {
       const [superseded, entries] = [cached.merged, encodeRecord(cached.record)];
-      const { at } = cached.record.label;
+      const [record, sentAt] = [cached.record, this.history.now];
       // The ledger comes first, because the record may have dropped the entries of its times.
       if (hasUnsavedLedger(cached)) await this.#writeLedger(cached);
       if (hasUnsavedRangeRetries(cached)) await this.#writeRangeRetries(cached);
@@ -212,8 +216,9 @@ export class JobRecords {
       );
       cached.merged = [...cached.merged.filter((entry) => !superseded.includes(entry)), ...entries];
       cached.stored = entries.join('\n');
-      cached.storedAt = at;
+      cached.storedAt = record.label.at;
       cached.writes++;
+      this.history.dataLoss.recordSeen(cached, sentAt, earliestExpiryOf(record, sentAt));
     };
     const writeIfNeeded = async (): Promise<void> => {
       if (isNeeded()) await this.history.failures.watch(`record ${cached.id}`, write());
@@ -346,6 +351,14 @@ export class JobRecords {
     cached.readAt = Math.max(cached.readAt, readAt);
     noteStoredEntries(cached, read, logs);
     if (fault === 'data loss' && cached.lastEnd) this.#restoreEvent(cached.lastEnd);
+    if (read.stored) this.history.dataLoss.recordSeen(cached, readAt, earliestExpiryOf(read.stored, readAt));
+  }
+
+  #noteMissingRecords(cachedJobs: readonly CachedJob[], logs: SharedLogs, readAt: number): void {
+    if (logs instanceof PartialLogs) return;
+    for (const cached of cachedJobs.filter(({ id }) => !logs.get(recordLogOf(id))?.length)) {
+      if (this.expectedJobs([cached.record.label.id]).length > 0) this.history.dataLoss.recordMissing(cached, readAt);
+    }
   }
 
   #restoreEvent({ name, type, ...event }: StoredEvent): void {
@@ -462,4 +475,10 @@ function lifetimeOf(record: JobRecord, now: number): number {
   const { schedules, success } = record;
   const times = schedules.flatMap(({ overdueAt = 0, nextAt = 0 }) => [overdueAt, nextAt]);
   return Math.max(now, success?.overdueAt ?? 0, ...times) - now + KEEP_OVERDUE_MS;
+}
+
+/** The record was written at the time of its label or later. A write after `seenAt` can have shortened its lifetime. */
+function earliestExpiryOf(record: JobRecord, seenAt: number): number {
+  const { at } = record.label;
+  return Math.min(at + lifetimeOf(record, at), seenAt + KEEP_OVERDUE_MS) - EXPIRY_MARGIN_MS;
 }

@@ -91,7 +91,7 @@ export class RedlockStore implements PrimaryStore {
     if (logs.length === nodes.length) {
       // Without a majority, because an entry that is missing does no harm.
       this.appendToLog = async (...args) => void (await anyResults(logs.map((each) => each.append(...args))));
-      this.readLogs = async (names) => mergeLogs(await anyResults(logs.map((each) => each.read(names))));
+      this.readLogs = async (names) => mergeLogs(await anyResults(logs.map((each) => each.read(names))), logs.length);
       this.logArchive = replicatedArchive(logs.map(({ archive }) => archive));
     }
     const [node] = nodes;

@@ -6,9 +6,13 @@ export type SharedLogs = ReadonlyMap<string, readonly string[]>;
 /** How many entries a store keeps of each log. */
 export const MAX_LOG_ENTRIES = 20;
 
-/** Combines the logs of several servers, which may have missed different entries. */
-export function mergeLogs(copies: readonly SharedLogs[]): SharedLogs {
-  const merged = new Map<string, readonly string[]>();
+/** The logs of only some servers. A log that is missing here can be on another one. */
+export class PartialLogs extends Map<string, readonly string[]> {}
+
+/** Combines the logs of those servers that have answered, which may have missed different entries. */
+export function mergeLogs(copies: readonly SharedLogs[], servers = copies.length): SharedLogs {
+  const isPartial = copies.length < servers || copies.some((copy) => copy instanceof PartialLogs);
+  const merged = isPartial ? new PartialLogs() : new Map<string, readonly string[]>();
   for (const copy of copies) {
     for (const [name, entries] of copy) merged.set(name, [...new Set([...(merged.get(name) ?? []), ...entries])]);
   }

@@ -3,6 +3,7 @@ import { Cron } from '@nestjs/schedule';
 import * as today from 'nestjs-fenced-lock';
 import { ArchivingStore } from '../../support/locks/archiving-store.js';
 import { LAST_RELEASE, loadRelease, type Release } from '../../support/releases.js';
+import { PHRASES } from '../../support/phrases.js';
 import { onlyIfThorough } from '../../support/thorough.mjs';
 import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../support/locks/job-application.js';
 
@@ -67,6 +68,18 @@ describe.each(RELEASES)('On a store with an archive, %s', (release) => {
     expect(await sharedEntries()).toHaveLength(1);
     for (const reader of ['today', LAST_RELEASE, '0.8.0', '0.7.3', '0.6.0', '0.5.0', '0.4.0', '0.2.0'] as const)
       expect((await statusIn(reader)).incomplete).toMatchObject({ result: 'failed', scheduledAt: DUE });
+  });
+
+  it('causes no warning about lost data, also if the job is forgotten', async () => {
+    const old = await start(release, EACH_MINUTE);
+    await pass(MINUTE_MS);
+    await start('today', EACH_MINUTE);
+    await pass(2 * MINUTE_MS);
+    await (await operatorOf(release === LAST_RELEASE ? release : 'today')).forgetJob(JOB);
+    await pass(2 * MINUTE_MS);
+    await old.stop();
+    await pass(18 * MINUTE_MS);
+    expect(world.linesWith(PHRASES.dataLoss)).toEqual([]);
   });
 
   it('runs no time twice during a deployment, a late rollback and another deployment', async () => {

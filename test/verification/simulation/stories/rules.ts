@@ -1,5 +1,6 @@
 import { formatTime } from '../../../../lib/common/errors.js';
 import { MAX_LOG_ENTRIES } from '../../../../lib/stores/support/shared-logs.js';
+import { PHRASES } from '../../../support/phrases.js';
 import { TENANTS } from './application.js';
 import { Facts, namesTime, PATIENCE_MS } from './facts.js';
 import { includesTime, isDuring, type Check, type List, type Observations, type Run } from './observations.js';
@@ -71,6 +72,10 @@ function judgeMethod(seen: Observations, allRuns: readonly Run[] = seen.runs): V
     ...reports.flatMap((report) => judgeReport(report, seen, facts)),
     ...seen.lists.flatMap((list) => judgeList(list, seen, facts)),
     ...seen.lists.flatMap((list) => judgeMissedTimes(list, seen, facts)),
+    // The store of a story can fail in many ways, but it keeps its data.
+    ...seen.warnings.flatMap(({ at, text }) =>
+      listBroken(at, { 'the log reports a loss of data': text.includes(PHRASES.dataLoss) }),
+    ),
   ];
   return {
     repeats: seen.runs

@@ -25,6 +25,6 @@ export function createLogsWithSpare(isMainAway: () => boolean): Logs {
     },
     appendToLog: (log, entry, keepForMs) => archive().replace(log, [], [entry], keepForMs),
     readLogs: async (names) =>
-      mergeLogs(await Promise.all((isMainAway() ? [spare] : [main, spare]).map((logs) => logs.readLogs(names)))),
+      mergeLogs(await Promise.all((isMainAway() ? [spare] : [main, spare]).map((logs) => logs.readLogs(names))), 2),
   };
 }

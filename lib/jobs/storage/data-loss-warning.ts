@@ -1,0 +1,43 @@
+import type { JobContext } from '../job.js';
+
+const MESSAGE =
+  'The lock store has lost data: the record of a scheduled job is gone. Completion markers of `once` and pauses of jobs can be gone too, so completed work can run again. ' +
+  'The usual causes are `cache.clear()` or FLUSHDB on the same Redis, eviction, and a restart without persistence. See "The lock store has lost data" in docs/runbook.md.';
+
+/** What this instance knows of a record that the store has had. */
+interface Sighting {
+  /** The time of the first reply that has shown it. A read that was sent before can miss it. */
+  readonly firstAt: number;
+  /** When the last request that has shown it was sent. */
+  readonly lastAt: number;
+  /** It can't expire before this time. */
+  readonly keptUntil: number;
+}
+
+/** Warns once for each loss. An older record is no proof of one, because an overtaken read or a wrong clock also gives it. */
+export class DataLossWarning {
+  readonly #sightings = new WeakMap<object, Sighting>();
+  #warnedAt = Number.NEGATIVE_INFINITY;
+
+  constructor(
+    private readonly context: Pick<JobContext, 'log'>,
+    private readonly now: () => number,
+  ) {}
+
+  /** Must be called when a read has found the record of this job, or a write has stored it. */
+  recordSeen(job: object, sentAt: number, keptUntil: number): void {
+    const firstAt = this.#sightings.get(job)?.firstAt ?? this.now();
+    this.#sightings.set(job, { firstAt, lastAt: sentAt, keptUntil });
+  }
+
+  /** Must be called when all servers have answered a read, and none has the record of this job. */
+  recordMissing(job: object, sentAt: number): void {
+    const sighting = this.#sightings.get(job);
+    if (!sighting || sentAt <= sighting.firstAt) return;
+    this.#sightings.delete(job);
+    const isReported = sighting.lastAt <= this.#warnedAt;
+    if (isReported || this.now() >= sighting.keptUntil) return;
+    this.#warnedAt = this.now();
+    this.context.log.warn(MESSAGE);
+  }
+}
