@@ -27,6 +27,11 @@ export class CliRun {
     return this.process.waitForOutput(pattern);
   }
 
+  /** Stops reading, as `head` does. */
+  close(output: 'stdout' | 'stderr'): void {
+    this.process.child[output]!.destroy();
+  }
+
   signal(signal: NodeJS.Signals): void {
     this.process.signal(signal);
   }
