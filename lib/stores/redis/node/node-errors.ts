@@ -68,7 +68,7 @@ const KINDS_BY_CODE: Readonly<Record<string, FailureKind>> = {
   CROSSSLOT: 'cross-slot',
 };
 
-/** The first match counts. The `code` of an error would not do: behind Sentinels, the client passes on only the text. */
+/** The first match counts. */
 const KINDS_BY_TEXT: readonly (readonly [RegExp, FailureKind])[] = [
   [/^ERR unknown command/i, 'permanent'],
   [/^ERR CROSSSLOT\b/, 'cross-slot'],
@@ -89,6 +89,7 @@ const DENIED = /ACL failure|The user executing the script can't|no permissions/i
 const UNTRUSTED = /^(?:self.signed certificate|unable to (?:get local issuer|verify the first) certificate)[^:]*$/;
 const LACKS_IP = /^Hostname\/IP does not match certificate's altnames: IP: \S+ is not in the cert's list:[^`]*$/;
 const UNANSWERED_HANDSHAKE = /^(?:connect ETIMEDOUT|Connection timeout)$|wrong version number|packet length too long/;
+const CLOSED_BY_SENTINELS = /^All sentinels are unreachable.*Connection is closed/;
 /** Such a proxy closes the connection at a command that it doesn't know. */
 const BYPASS_PROXY = 'if the address is that of a proxy without INFO, such as twemproxy, connect to Redis itself';
 
@@ -115,7 +116,9 @@ export function textOf(error: unknown): string {
 }
 
 function causeOf(error: unknown): unknown {
-  const { message, errors, lastNodeError } = (error ?? {}) as Partial<AggregateError> & { lastNodeError?: Error };
+  const { message, cause, errors, lastNodeError } = (error ?? {}) as Partial<AggregateError & { lastNodeError: Error }>;
+  // Since version 6.2, node-redis wraps the last MOVED or ASK.
+  if (cause && message === 'Too many Cluster redirections') return causeOf(cause);
   // The client of a Cluster only says that it could not read the slots.
   if (lastNodeError) return causeOf(lastNodeError);
   // If a host name has several addresses, Node.js has one error for each, and no message.
@@ -131,17 +134,20 @@ function withCertificateHint(text: string): string {
 /** Adds the option that may be missing in the `options` of a client. Use this only for one that has never been ready. */
 export function withConnectionHint(failure: Failure, options: object | undefined): Failure {
   const hint = findConnectionHint(failure, options);
-  return hint === undefined ? failure : { ...failure, reason: `${failure.reason}: ${hint}` };
+  return hint === undefined ? failure : { ...failure, reason: `${failure.reason.replace(/\.$/, '')}: ${hint}` };
 }
 
 function findConnectionHint({ reason, kind }: Failure, options: object | undefined): string | undefined {
-  const { tls, family } = (options ?? {}) as { tls?: unknown; family?: unknown };
+  const { tls, sentinelTLS, family } = (options ?? {}) as Record<string, unknown>;
   // This is the default of older clients.
   if (family === 4 && /\bENOTFOUND\b/.test(reason))
     return 'if the name has only an IPv6 address, set the option `family` to 0';
   // A port without TLS waits for the end of a command, or answers in plain text.
   if (tls && (kind === 'connecting' || UNANSWERED_HANDSHAKE.test(reason)))
     return 'check that the server is reachable and has TLS on this port. If it has no TLS, use redis:// and remove the option `tls`';
+  // ioredis drops the errors of its connections to Sentinels.
+  if (sentinelTLS && CLOSED_BY_SENTINELS.test(reason))
+    return 'check that the Sentinels are reachable, and that their certificate is trusted: set NODE_EXTRA_CA_CERTS or `sentinelTLS.ca` to its CA';
   const wasReset = kind === 'connection-reset';
   // A port for TLS resets a plain connection without a message.
   if (wasReset && !tls) return `if the server requires TLS, use rediss:// or the option \`tls\`, and ${BYPASS_PROXY}`;

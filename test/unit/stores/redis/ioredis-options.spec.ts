@@ -100,6 +100,14 @@ describe('A setting of a Redis connection', () => {
     expect(() => warningsFor({ sentinels: 'a:26379,b:26379', name: 'locks' })).toThrow('Invalid sentinels');
   });
 
+  it('is suggested for the certificate of a Sentinel, whose error the client drops', () => {
+    const closed = classify(
+      'All sentinels are unreachable. Retrying from scratch after 10ms. Last error: Connection is closed.',
+    );
+    expect(withConnectionHint(closed, { sentinelTLS: {} }).reason).toMatch(/closed: .*certificate.*`sentinelTLS.ca`/);
+    expect(withConnectionHint(closed, {}).reason).not.toContain('certificate');
+  });
+
   it('is suggested if a client looks up only IPv4 addresses', () => {
     expect(withConnectionHint(classify(`getaddrinfo ENOTFOUND ${host}`), { family: 4 }).reason).toContain('`family`');
     expect(withConnectionHint(classify(`getaddrinfo ENOTFOUND ${host}`), { family: 0 }).reason).not.toContain(
