@@ -15,6 +15,7 @@ import {
   type Obstacle,
   type ScheduleName,
 } from '../record/job-record.js';
+import { outcomeOf } from '../record/outcome-facts.js';
 import type { Span } from '../record/span.js';
 import { describeDifference, findOtherInCharge, findSchedule, standingOf } from '../record/schedule-states.js';
 import { isOpenRequest } from '../record/requested-runs.js';
@@ -83,7 +84,10 @@ export interface IncompleteRun {
    * - `unknown`: no attempt has started for two minutes, although the key is free.
    */
   readonly blockedBy?: 'hanging' | 'unscheduled' | 'unknown';
-  /** An operator has asked for this time with `retryJob(name, { at })`. Until the run starts, `result` is `missed`. */
+  /**
+   * An operator has asked for this time with `retryJob(name, { at })`. Until that run starts, `attempts` is 0, and
+   * `result` is `missed`, unless an earlier run for this time has failed or was lost.
+   */
   readonly requested?: true;
   /** The job has no `catchUp`, and the long run for which this time was skipped has succeeded. Nobody has to act. */
   readonly harmless?: true;
@@ -230,7 +234,12 @@ export function findRequestedRun(record: JobRecord): IncompleteRun | undefined {
   const run = { scheduledAt: new Date(time), requested: true } as const;
   if (state === 'failed' || state === 'lost') return { ...run, result: state, attempts: 1 };
   const outlook = state === 'waiting' ? toOutlook(record, request, 'requested') : { blockedBy: 'unscheduled' as const };
-  return { ...run, result: 'missed', attempts: 0, ...outlook };
+  return { ...run, result: resultBeforeRetry(record, time), attempts: 0, ...outlook };
+}
+
+function resultBeforeRetry(record: JobRecord, time: number): IncompleteRun['result'] {
+  const outcome = outcomeOf(record, time);
+  return outcome === 'failed' || outcome === 'lost' ? outcome : 'missed';
 }
 
 function findBlockedRangeRetryRun(record: JobRecord): IncompleteRun | undefined {
@@ -239,7 +248,7 @@ function findBlockedRangeRetryRun(record: JobRecord): IncompleteRun | undefined 
   return {
     scheduledAt: new Date(obstacle.time),
     requested: true,
-    result: 'missed',
+    result: resultBeforeRetry(record, obstacle.time),
     attempts: 0,
     blockedBy: obstacle.reason,
   };

@@ -349,6 +349,23 @@ describe('A request for an earlier time', () => {
     expect([started, (await status()).incomplete]).toEqual([[DUE, at, at], undefined]);
   });
 
+  it('keeps the result of a failed run until its retry starts', async () => {
+    work = () => Promise.reject(new RangeError());
+    const instance = await start(job({}, '* * * * *'));
+    await pass(15_000);
+    work = () => sleep(100);
+    await pass(60_000);
+    await instance.stop();
+    await request(DUE);
+    expect((await status()).incomplete).toMatchObject({ scheduledAt: DUE, result: 'failed', retry: 'requested' });
+  });
+
+  it('calls a time without any run missed until its retry starts', async () => {
+    await startTwo();
+    await request();
+    expect((await status()).incomplete).toMatchObject({ scheduledAt: LAST_MONTH, result: 'missed' });
+  });
+
   it('is named once if its run fails while the latest run has failed too', async () => {
     work = () => Promise.reject(new RangeError());
     await start(job());
