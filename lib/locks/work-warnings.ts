@@ -22,12 +22,14 @@ export class WorkWarnings {
   readonly #openTransaction: OncePerMethod;
   readonly #lazyResult: OncePerMethod;
   readonly #missingId: OncePerMethod;
+  readonly #ignoredOptions: OncePerMethod;
   #findCurrentTransactions: () => readonly ObservedTransaction[] = () => [];
 
   constructor(log: LockLog) {
     this.#openTransaction = new OncePerMethod(log);
     this.#lazyResult = new OncePerMethod(log);
     this.#missingId = new OncePerMethod(log);
+    this.#ignoredOptions = new OncePerMethod(log);
   }
 
   /** @param find returns the transactions of the running code, as `@Transactional()` begins them */
@@ -64,6 +66,15 @@ export class WorkWarnings {
       `\`once\` has skipped ${methodName ?? 'a call'}, but its ${text === once ? '`once` name' : 'key'} ${quote(text)} seems to lack an id. ` +
         'If so, different work counts as one, and only the first call has run. Pass the id as text or a number, and check which work was skipped. ' +
         'If the text is intended, keep it, because completed work would run again under another name.',
+    );
+  }
+
+  /** Must be called with the argument that follows a callback, where @nestjs/locks takes its options. */
+  checkArgumentAfter(work: Work, argument: unknown): void {
+    if (typeof argument !== 'object' || argument === null || Object.keys(argument).length === 0) return;
+    this.#ignoredOptions.warn(
+      sourceOf(work),
+      'withLock() ignores options that follow its callback, so `once`, `wait` and `ttl` have no effect there. Write `withLock(key, options, callback)`.',
     );
   }
 

@@ -10,6 +10,27 @@ import { manualLocks } from '../../support/locks/manual-locks.js';
 
 Logger.overrideLogger(false);
 
+describe('An argument after the callback of withLock', () => {
+  async function callTwice(argument: unknown): Promise<[runs: number, warnings: string[]]> {
+    const { locks, warnings } = manualLocks();
+    let runs = 0;
+    for (const key of ['a', 'a'])
+      await Reflect.apply(locks.withLock.bind(locks), undefined, [key, () => runs++, argument]);
+    return [runs, warnings];
+  }
+
+  it('is ignored with one warning if it has options', async () => {
+    expect(await callTwice({ once: 'pay' })).toEqual([
+      2,
+      [expect.stringContaining('withLock(key, options, callback)')],
+    ]);
+  });
+
+  it.each([undefined, null, {}])('causes no warning if it is %j', async (argument) => {
+    expect(await callTwice(argument)).toEqual([2, []]);
+  });
+});
+
 describe('A callback of withLock that returns work for later', () => {
   function* rows(): Generator<number> {
     yield 1;
