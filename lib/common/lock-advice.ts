@@ -13,10 +13,8 @@ export function adviseOnBusyKey(
 ): string {
   if (details.waiting !== undefined) return 'Try again later, or raise the limit.';
   const advice = [`Try again later, or ${waitedMs > 0 ? 'raise' : 'set'} \`wait\` to queue for it.`];
-  if (waitedMs > 0 && !details.released) {
-    advice.push(NESTED_LOCKS);
-    if (details.heldByThisProcess) advice.push(OWN_LOCK);
-  }
+  if (waitedMs > 0 && !details.released) advice.push(NESTED_LOCKS);
+  if (details.heldByThisProcess && !details.released) advice.push(OWN_LOCK);
   return advice.join(' ');
 }
 
