@@ -9,7 +9,7 @@ import { Pool } from 'pg';
 import { AppModule } from '../shop/app.module.js';
 import { BankService } from '../shop/bank.service.js';
 import { BillingService } from '../shop/billing.service.js';
-import { BankClient } from './bank.js';
+import { BankClient, CardDeclinedError } from './bank.js';
 import type { Database } from './database.js';
 import { DemoController, LocalhostGuard } from './demo.controller.js';
 import { withHostName } from './host-name.js';
@@ -114,7 +114,7 @@ class DemoLogger extends ConsoleLogger {
     // A warning has already named the lost lock.
     if (message instanceof LockLostError) return;
     // The billing reports that it is delayed while a scenario has stopped Redis, and fails after a declined card.
-    if (details.at(-1) === 'WithLock' || String(message).endsWith('charges have failed.')) this.pass(message);
+    if (details.at(-1) === 'WithLock' || message instanceof CardDeclinedError) this.pass(message);
     else super.error(message, ...details);
   }
 

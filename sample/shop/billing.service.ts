@@ -29,7 +29,7 @@ export class BillingService {
     const { rows } = await fencedTransaction(this.pool, lock, (tx) =>
       tx.query<{ id: string }>('SELECT id FROM accounts'),
     );
-    let failures = 0;
+    const errors: unknown[] = [];
     for (const { id } of rows) {
       // A repeated run starts from the beginning. The key keeps the bank from charging twice.
       const idempotencyKey = `${id} ${month.toISOString()}`;
@@ -38,12 +38,13 @@ export class BillingService {
       } catch (error) {
         // One declined card must not keep the other accounts from being billed.
         this.logger.warn(`The charge of account ${id} has failed: ${String(error)}`);
-        failures++;
+        errors.push(error);
       }
       // Stops in a deploy, or if the lock is lost. Another instance then completes the run.
       lock?.assertHeld();
     }
-    if (failures > 0) throw new Error(`${failures} of ${rows.length} charges have failed.`);
+    // The run counts as failed, and the dashboard shows the class of this error, such as `CardDeclinedError`.
+    if (errors.length > 0) throw errors[0];
     this.logger.log(`Billed ${rows.length} accounts`);
   }
 }

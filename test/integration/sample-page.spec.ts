@@ -72,7 +72,7 @@ async function declineCard(): Promise<Page> {
   const [dashboard] = await Promise.all([page.context().waitForEvent('page'), link.click()]);
   onTestFinished(() => dashboard.close());
   const [time] = /\d\d:\d\d:\d\d/.exec(await card(DECLINED).getByRole('status').innerText())!;
-  await dashboard.locator('.card.jobs').getByText(`${time} UTC has failed`).waitFor();
+  await dashboard.locator('.card.jobs').getByText(`${time} UTC has failed with CardDeclinedError`).waitFor();
   return dashboard;
 }
 

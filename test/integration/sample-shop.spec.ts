@@ -51,7 +51,7 @@ describe('The shop of the sample', () => {
     const { app, bank } = await createShop();
     bank.charge.mockRejectedValueOnce(new Error('The card was declined.'));
 
-    await expect(app.get(BillingService).bill(MONTH)).rejects.toThrow('1 of 3');
+    await expect(app.get(BillingService).bill(MONTH)).rejects.toThrow('The card was declined.');
     expect(bank.charge.mock.calls.map(([account]) => account)).toEqual(['a', 'b', 'c']);
 
     await app.get(BillingService).bill(MONTH);
