@@ -82,14 +82,14 @@ const outlast = () => sleep(12_000);
 const waitForKey = (locks: LockManager) => locks.withLock('taken', { wait: '1m' }, () => {}).catch(() => {});
 
 const BEHAVIORS: Record<string, Behavior[]> = {
-  'if it runs on': [outlast, (_, locks) => outlast().then(() => locks.withLock('further', () => {}))],
-  'if it checks its lock': [
+  'it never checks its lock': [outlast, (_, locks) => outlast().then(() => locks.withLock('further', () => {}))],
+  'it checks its lock': [
     (lock) => outlast().then(() => lock.held),
     (lock) => outlast().then(() => lock.remaining),
     (lock) => outlast().then(() => lock.assertHeld()),
     ({ signal }) => outlast().then(() => signal.aborted),
   ],
-  'if a locked method that it calls is stopped': [
+  'it calls a locked method that is stopped': [
     (_, locks) => waitForKey(locks).then(outlast),
     (_, locks) => {
       void waitForKey(locks);
