@@ -51,7 +51,7 @@ export function isFailedAttempt(outcome: object): outcome is FailedAttempt {
 }
 
 /** About 0.25 s in total on average, because the pauses are random and double each time. */
-const MOST_SPLIT_VOTES = 6;
+export const MOST_SPLIT_VOTES = 6;
 const SPLIT_VOTE_BACKOFF = new Backoff(8, 256, 1);
 
 /**

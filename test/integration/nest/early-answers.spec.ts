@@ -1,6 +1,8 @@
 import { afterEach, describe, expect, it } from '@jest/globals';
 import { Get, Res, UseInterceptors, type NestInterceptor } from '@nestjs/common';
-import { WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
+import { FastifyAdapter } from '@nestjs/platform-fastify';
+import { LockManager, MemoryStore, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
+import { FaultyStore } from 'nestjs-fenced-lock/testing';
 import { get } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { defer, from, map, Observable, of, race, retry, timeout } from 'rxjs';
@@ -155,6 +157,81 @@ describe('A request that other code answers before it has its lock', () => {
     await repeated.promise;
     await freeKey();
     expect([await answer, linesOfRoute()]).toEqual(['200 ran', []]);
+  });
+});
+
+describe.each(['Express', 'Fastify'])('On %s, an answer during the first attempt', (platform) => {
+  /** An interceptor starts the handler and answers at once. The store answers only after `store.heal()`. */
+  async function startSlow(status: number, options: WithLockDecoratorOptions = {}, keys = ['events']) {
+    const seen = { runs: 0, ended: 0 };
+    class Events {
+      async receive(): Promise<void> {
+        seen.runs++;
+      }
+    }
+    const answerAtOnce: NestInterceptor = {
+      intercept(context, next) {
+        const onEnd = (): void => void seen.ended++;
+        next.handle().subscribe({ error: onEnd, complete: onEnd });
+        // The call begins after Nest has run its pipes.
+        return from(sleep(0)).pipe(map(() => void context.switchToHttp().getResponse().status(status)));
+      },
+    };
+    decorate(Events, 'receive', [Get(), UseInterceptors(answerAtOnce), WithLock(keys, { wait: '1h', ...options })]);
+    const memory = new MemoryStore();
+    const store = new FaultyStore(memory);
+    const adapter = platform === 'Fastify' ? { adapter: new FastifyAdapter() } : {};
+    const { url, logs } = await startRoutes(Events, {}, undefined, { store, ...adapter });
+    /** Resolves with the number of runs, when all calls have ended. */
+    const send = async (requests = 1): Promise<number> => {
+      store.fail('acquire', 'hang');
+      for (let count = 0; count < requests; count++) expect(await answerOf(url)).toBe(String(status));
+      store.heal();
+      await until(() => seen.ended === requests);
+      return seen.runs;
+    };
+    return { send, store, logs, otherInstance: new LockManager(memory) };
+  }
+
+  it.each<[number, WithLockDecoratorOptions, string[], number, number]>([
+    [200, {}, ['events'], 1, 1],
+    [303, {}, ['events'], 1, 1],
+    [200, {}, ['events', 'other'], 1, 1],
+    [200, { once: 'event' }, ['events'], 1, 1],
+    [200, { reentrant: true }, ['events'], 1, 1],
+    [200, { mode: 'shared' }, ['events'], 5, 5],
+    [200, {}, ['events'], 3, 1],
+    [200, { slots: 2 }, ['events'], 3, 2],
+    [202, {}, ['events'], 3, 3],
+    [408, {}, ['events'], 1, 0],
+  ])(
+    'with %d and %j for the free keys %j lets these of %d calls run: %d',
+    async (status, options, keys, calls, runs) => {
+      const { send, logs } = await startSlow(status, options, keys);
+      expect(await send(calls)).toBe(runs);
+      expect(logs).toHaveLength(status < 400 && runs < calls ? 1 : 0);
+    },
+  );
+
+  it.each<[WithLockDecoratorOptions, string[], number]>([
+    [{}, ['events'], 1],
+    [{}, ['another', 'events'], 1],
+    [{ once: 'event' }, ['events'], 1],
+    [{ slots: 1 }, ['events'], 1],
+    [{ mode: 'shared' }, ['events'], 3],
+  ])('ends the wait with %j for the keys %j, of which another instance holds one', async (options, keys, calls) => {
+    const { send, logs, otherInstance } = await startSlow(200, options, keys);
+    const holder = await otherInstance.acquire('events', options.slots ? { slots: options.slots } : {});
+    expect([await send(calls), logs]).toEqual([0, [expect.stringContaining('the status 200')]]);
+    await holder.release();
+  });
+
+  it('adds no attempt', async () => {
+    const { send, store, otherInstance } = await startSlow(200);
+    const holder = await otherInstance.acquire('events');
+    await send(3);
+    expect(store.calls.acquire).toBe(1);
+    await holder.release();
   });
 });
 

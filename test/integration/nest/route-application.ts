@@ -1,6 +1,7 @@
 import { Controller, type INestApplication, type ModuleMetadata, type Type } from '@nestjs/common';
+import type { AbstractHttpAdapter } from '@nestjs/core';
 import { Test } from '@nestjs/testing';
-import { DistributedLockModule, LockManager, MemoryStore } from 'nestjs-fenced-lock';
+import { DistributedLockModule, LockManager, MemoryStore, type LockStore } from 'nestjs-fenced-lock';
 
 export type Decorator = (target: any, name: string, descriptor: PropertyDescriptor) => unknown;
 
@@ -29,6 +30,7 @@ export async function startRoutes(
   controller: Type,
   metadata: ModuleMetadata = {},
   configure: (app: INestApplication) => unknown = () => undefined,
+  { store = new MemoryStore(), adapter }: { readonly store?: LockStore; readonly adapter?: AbstractHttpAdapter } = {},
 ): Promise<RouteApplication> {
   Controller()(controller);
   const logs: string[] = [];
@@ -37,12 +39,11 @@ export async function startRoutes(
     if (!/traceId|enableShutdownHooks|ms to serialize/.test(String(message))) logs.push(String(message));
   };
   const logger = { log: () => {}, warn: note, error: note };
-  const imports = [DistributedLockModule.forRoot({ store: new MemoryStore() }), ...(metadata.imports ?? [])];
+  const imports = [DistributedLockModule.forRoot({ store }), ...(metadata.imports ?? [])];
   const builder = Test.createTestingModule({ ...metadata, imports, controllers: [controller] });
-  const app = (await builder.setLogger(logger).compile()).createNestApplication({
-    logger,
-    forceCloseConnections: true,
-  });
+  const module = await builder.setLogger(logger).compile();
+  const options = { logger, forceCloseConnections: true };
+  const app = adapter ? module.createNestApplication(adapter, options) : module.createNestApplication(options);
   started.push(app);
   configure(app);
   await app.listen(0, '127.0.0.1');
