@@ -67,7 +67,7 @@ function createDispatcher(filters: readonly FilterEntry[]): FilterEntry {
     const prefersApplication = type === 'http' || toResponse(error).status === 500;
     const first = findFilter(prefersApplication ? others : filters, error);
     if (first && namesLockError(first, error)) {
-      const result = first.func(error, host);
+      const result = callFilter(first, error, host);
       if (type === 'rpc' && first !== fallback) currentDelivery()?.filtered(result);
       return result;
     }
@@ -75,12 +75,26 @@ function createDispatcher(filters: readonly FilterEntry[]): FilterEntry {
     const filter = prefersApplication ? findFilter(others, safeError) : first;
     if (!filter) return fallback.func(error, host);
     fallback.func(new DelegatedError(error), host);
-    const result = filter.func(safeError, host);
+    const result = callFilter(filter, safeError, host);
     // Without a result, Nest would send the original error to the client.
     if (type === 'graphql' && result === undefined) throw safeError;
     return result;
   };
   return { exceptionMetatypes: [LockError], func };
+}
+
+/** A refusal can come after an early answer. A filter that then answers again throws, which would end the process. */
+function callFilter(filter: FilterEntry, error: unknown, host: ArgumentsHost): unknown {
+  const response = host.getType() === 'http' ? host.getArgByIndex(1) : undefined;
+  if (!(response?.raw ?? response)?.writableEnded) return filter.func(error, host);
+  const ignoreSecondAnswer = (failure: unknown): void => {
+    if (!/^ERR_HTTP2?_HEADERS_SENT$/.test(Object(failure).code)) throw failure;
+  };
+  try {
+    return Promise.resolve(filter.func(error, host)).catch(ignoreSecondAnswer);
+  } catch (failure) {
+    return ignoreSecondAnswer(failure);
+  }
 }
 
 function isFallback({ exceptionMetatypes }: FilterEntry): boolean {
