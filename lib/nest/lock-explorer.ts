@@ -51,7 +51,7 @@ function prepareRoutes(controller: Type): void {
     if (isOverridden(controller.prototype as object, method)) continue;
     warnOfReturnedRouter(method);
     if (!isRouteHandler(handler)) continue;
-    const factory = method.responseArgument.locate(controller, name);
+    const factory = method.responseArgument.locate(controller, name, wrapper);
     // An aspect above the lock only inherits the route. If it caches by its arguments, it would miss with an added one.
     const isBelowAspect = handler !== wrapper && !isRouteHandler(withOwnMetadata(handler));
     if (factory && !isBelowAspect) added.set(name, factory);

@@ -1,7 +1,7 @@
 import { type Type } from '@nestjs/common';
 import type { ServerResponse } from 'node:http';
 import { ROUTE_ARGS_METADATA, RouteParamtypes, type RouteArguments } from './handler-metadata.js';
-import { isCopiedPlaceholder, Placeholder, responseOf } from './response-placeholder.js';
+import { isCopiedPlaceholder, Placeholder } from './response-placeholder.js';
 import type { ArgumentFactory } from './route-arguments.js';
 
 import { HttpResponse } from '../calls/http-response.js';
@@ -29,7 +29,7 @@ export class ResponseArgument {
   #isSentByHandler = false;
 
   /** Reads the parameters of a route handler. Returns a function that creates its placeholder, if it has no `@Res()`. */
-  locate(controller: Type, name: string | symbol): ArgumentFactory | undefined {
+  locate(controller: Type, name: string | symbol, wrapper: object): ArgumentFactory | undefined {
     const { parameters, passthrough } = declaredParameters(controller, name);
     const ofKind = (kind: number) => parameters.find(([key]) => key.startsWith(`${kind}:`))?.[1];
     const declared = ofKind(RouteParamtypes.RESPONSE);
@@ -37,7 +37,7 @@ export class ResponseArgument {
     this.#nextIndex = ofKind(RouteParamtypes.NEXT)?.index;
     this.#isAdded = !declared;
     this.#index = declared?.index ?? Math.max(-1, ...parameters.map(([, { index }]) => index)) + 1;
-    return declared ? undefined : (response) => new Placeholder(response);
+    return declared ? undefined : (response, handler) => new Placeholder(response, handler !== wrapper);
   }
 
   /** @param reserved the parameters that the lock fills */
@@ -55,7 +55,11 @@ export class ResponseArgument {
       while (reserved?.some(({ index }) => index === remaining.length)) remaining.push(undefined);
       remaining.push(appended);
     }
-    return { args: remaining, keyArgs, response: this.#toResponse(responseOf(args[position] as Placeholder)) };
+    return {
+      args: remaining,
+      keyArgs,
+      response: this.#toResponse(Placeholder.responseOf(args[position] as Placeholder)),
+    };
   }
 
   #toResponse(value: unknown): HttpResponse | undefined {

@@ -10,8 +10,18 @@ let lastId = Math.floor(Math.random() * 2 ** 48);
 export class Placeholder {
   /** The name explains the argument in a log. */
   readonly addedByWithLock = ++lastId;
+  readonly #response: object | undefined;
 
-  constructor(response: object) {
+  /** Returns undefined for a copy that has passed through JSON. */
+  static responseOf(placeholder: Placeholder): object | undefined {
+    const own = #response in placeholder ? placeholder.#response : undefined;
+    return own ?? responses.get(placeholder.addedByWithLock)?.deref();
+  }
+
+  constructor(response: object, canBeCopied: boolean) {
+    this.#response = canBeCopied ? undefined : response;
+    // A weak reference keeps the request, with its body, until a full garbage collection.
+    if (!canBeCopied) return;
     responses.set(this.addedByWithLock, new WeakRef(response));
     collected.register(response, this.addedByWithLock);
   }
@@ -24,9 +34,4 @@ export class Placeholder {
 
 export function isCopiedPlaceholder(argument: unknown): boolean {
   return typeof (argument as Partial<Placeholder> | null | undefined)?.addedByWithLock === 'number';
-}
-
-/** Returns undefined for a copy that has passed through JSON. */
-export function responseOf({ addedByWithLock }: Placeholder): object | undefined {
-  return responses.get(addedByWithLock)?.deref();
 }

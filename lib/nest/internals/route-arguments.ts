@@ -2,8 +2,8 @@ import type { Type } from '@nestjs/common';
 import { RouterExecutionContext } from '@nestjs/core/router/router-execution-context.js';
 import { RouteParamtypes } from './handler-metadata.js';
 
-/** Returns the value of an added argument. */
-export type ArgumentFactory = (response: object) => unknown;
+/** Returns the value of an added argument. `handler` is the function that Nest calls, with all its decorators. */
+export type ArgumentFactory = (response: object, handler: object) => unknown;
 
 interface RouteParameter {
   readonly index: number;
@@ -41,7 +41,7 @@ export function addRouteArguments(controller: Type, added: ReadonlyMap<string | 
   router.getMetadata = function (instance, handler, name, ...further): RouteDescription {
     const route = getMetadata.call(this, instance, handler, name, ...further);
     const factory = factoriesOf(instance)?.get(name);
-    return factory && isKnown(route) ? withArgument(route, factory) : route;
+    return factory && isKnown(route) ? withArgument(route, (response) => factory(response, handler)) : route;
   };
 }
 
@@ -68,13 +68,13 @@ function isKnown(route: Partial<RouteDescription> | undefined): boolean {
   return typeof route?.argsLength === 'number' && typeof route.getParamsMetadata === 'function';
 }
 
-function withArgument(route: RouteDescription, factory: ArgumentFactory): RouteDescription {
+function withArgument(route: RouteDescription, valueOf: (response: object) => unknown): RouteDescription {
   const added: RouteParameter = {
     index: route.argsLength,
     // Nest applies no pipes to this kind.
     type: RouteParamtypes.RESPONSE,
     pipes: [],
-    extractValue: (_, response) => factory(response),
+    extractValue: (_, response) => valueOf(response),
   };
   return {
     ...route,

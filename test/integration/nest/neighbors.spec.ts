@@ -155,6 +155,27 @@ describe('A decorator above the lock of a route', () => {
   });
 });
 
+describe('The response of a route without @Res()', () => {
+  class Reports {
+    async download(): Promise<StreamableFile> {
+      return new StreamableFile(Buffer.from('report'));
+    }
+  }
+  decorate(Reports, 'download', [Get(), WithLock('report')]);
+
+  it('is found if the constructor has wrapped the method in code that copies its arguments', async () => {
+    class Wrapped extends Reports {
+      constructor() {
+        super();
+        const descriptor = { value: this.download };
+        wrapping((call, args) => call(...structuredClone(args)))(this, 'download', descriptor);
+        this.download = descriptor.value;
+      }
+    }
+    expect(await answerOf((await startRoutes(Wrapped)).url)).toBe('200 report');
+  });
+});
+
 function callFromTimer(): (call: (...args: unknown[]) => unknown, args: unknown[]) => unknown {
   const tasks: (() => void)[] = [];
   setInterval(() => tasks.shift()?.(), 20).unref();
