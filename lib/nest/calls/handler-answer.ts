@@ -1,6 +1,7 @@
 import { HttpException } from '@nestjs/common';
 import type { ServerResponse } from 'node:http';
 import { FIRST_ERROR_STATUS } from './handler-status.js';
+import { wrapMethod } from './response-events.js';
 import { isStream, isWebResponse } from './streams.js';
 
 type Method = (...args: unknown[]) => unknown;
@@ -58,21 +59,18 @@ export class HandlerAnswer {
   }
 
   #watch(target: object, name: string, toAnswer: (args: unknown[]) => Answer): void {
-    const methods = target as Record<string, Method | undefined>;
-    const original = methods[name];
-    if (typeof original !== 'function') return;
-    methods[name] = (...args) => {
+    wrapMethod(target, name, (call, args) => {
       const answer = this.isOtherCode() ? 'none' : toAnswer(args);
       const before = this.#answer;
       // This comes first, because a middleware can turn one `end` into `write` and `end`.
       this.#record(answer);
       try {
-        return original.apply(target, args);
+        return call();
       } catch (error) {
         this.#answer = before;
         throw error;
       }
-    };
+    });
   }
 
   /** The first complete answer counts, because the client never gets a second one. */

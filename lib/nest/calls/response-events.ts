@@ -16,13 +16,12 @@ export function onResponseStart(response: ServerResponse, listener: () => void):
   }
   let pending: (() => void) | undefined = listener;
   // Node.js has no event for this, but each way to send a response calls this method.
-  const writeHead = response.writeHead.bind(response) as (...args: unknown[]) => ServerResponse;
-  response.writeHead = (...args: unknown[]): ServerResponse => {
-    const result = writeHead(...args);
+  wrapMethod(response, 'writeHead', (writeHead) => {
+    const result = writeHead();
     pending?.();
     pending = undefined;
     return result;
-  };
+  });
   return () => {
     pending = undefined;
   };
@@ -46,14 +45,26 @@ export function onResponseEnd(response: ServerResponse, listener: (isCutOff: boo
   const onFinish = (): void => end(false);
   const onClose = (): void => end(true);
   const removeListeners = (): void => {
-    response.off('finish', onFinish);
-    response.off('close', onClose);
+    response.removeListener('finish', onFinish);
+    response.removeListener('close', onClose);
     removeConnectionListener?.();
   };
   response.once('finish', onFinish);
   response.once('close', onClose);
   const removeConnectionListener = connection && onConnectionClose(connection, onClose);
   return removeListeners;
+}
+
+/** Replaces a method, if `target` has it. The proxy keeps its members, so that a mock can still tell its calls. */
+export function wrapMethod(
+  target: object,
+  name: string,
+  around: (call: () => unknown, args: unknown[]) => unknown,
+): void {
+  const original: unknown = Reflect.get(target, name);
+  if (typeof original !== 'function') return;
+  const apply = (_: unknown, __: unknown, args: unknown[]): unknown => around(() => original.apply(target, args), args);
+  Object.assign(target, { [name]: new Proxy(original, { apply }) });
 }
 
 export function destroyResponse(response: ServerResponse): void {
@@ -95,6 +106,6 @@ function onConnectionClose(connection: Socket, listener: () => void): () => void
   return () => {
     if (!all.delete(listener) || all.size > 0) return;
     connectionListeners.delete(connection);
-    connection.off('close', callAll);
+    connection.removeListener('close', callAll);
   };
 }
