@@ -1,4 +1,5 @@
 import { Catch, type ArgumentsHost } from '@nestjs/common';
+import { ExternalContextCreator, type ModulesContainer } from '@nestjs/core';
 import { BaseExceptionFilterContext } from '@nestjs/core/exceptions/base-exception-filter-context.js';
 
 /** An exception filter, as Nest stores it for a handler. */
@@ -32,6 +33,13 @@ export function canPrependFilter(): boolean {
   } catch {
     return false;
   }
+}
+
+/** Whether a bundler has copied the files that we import from inside of `@nestjs/core`, but left that package outside. */
+export function patchesCopyOfNest(modules: ModulesContainer): boolean {
+  const creators = [...modules.values()].map(({ providers }) => providers.get(ExternalContextCreator)?.instance);
+  const context: unknown = Reflect.get(creators.find(Boolean) ?? {}, 'filtersContextCreator');
+  return context !== undefined && !(context instanceof BaseExceptionFilterContext);
 }
 
 /**

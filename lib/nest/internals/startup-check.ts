@@ -1,8 +1,9 @@
 import { Body, Get, Headers, Next, Param, Query, Res, Sse } from '@nestjs/common';
 import { DiscoveryModule, ModuleRef, type ModulesContainer } from '@nestjs/core';
+import { logger } from '../calls/logger.js';
 import { canBindFactories, canRecognizeAliases, instancesOf, modulesOf, type NestModule } from './container.js';
 import { canPatchEventStreams } from './event-streams.js';
-import { canPrependFilter } from './exception-filters.js';
+import { canPrependFilter, patchesCopyOfNest } from './exception-filters.js';
 import { canMapResolverErrors } from './graphql-resolvers.js';
 import {
   BULL_MODULE_QUEUE_PROCESS,
@@ -125,9 +126,15 @@ const REQUIREMENTS: readonly Requirement[] = [
   },
 ];
 
+const COPY_OF_NEST =
+  'Your bundle has copies of some files of @nestjs/core, but loads that package from outside. So a locked route can fail if it returns a stream, ' +
+  'or run after a disconnect, and clients can see lock keys. Leave the paths inside of that package outside too. ' +
+  "With webpack, add /^@nestjs\\/core\\// to `externals`, and for CommonJS set `externalsType: 'commonjs'`.";
+
 /** Warns of each feature that doesn't work, because a package has changed a private member. */
 export function checkInternals(modules: ModulesContainer): void {
   for (const { packageName, effect, isMet } of REQUIREMENTS) if (!isMet(modules)) warnOfVersion(packageName, effect);
+  if (patchesCopyOfNest(modules)) logger.warn(COPY_OF_NEST);
 }
 
 /** @param handler a locked method with all its decorators */

@@ -6,7 +6,7 @@ import { BaseExceptionFilterContext } from '@nestjs/core/exceptions/base-excepti
 import { InstanceWrapper } from '@nestjs/core/injector/instance-wrapper.js';
 import { RouterExecutionContext } from '@nestjs/core/router/router-execution-context.js';
 import { RouterResponseController } from '@nestjs/core/router/router-response-controller.js';
-import { DiscoveryModule, ModulesContainer } from '@nestjs/core';
+import { DiscoveryModule, ExternalContextCreator, ModulesContainer } from '@nestjs/core';
 import { EventEmitterModule } from '@nestjs/event-emitter';
 import { MessagePattern } from '@nestjs/microservices';
 import { Cron, Interval, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
@@ -91,6 +91,13 @@ describe('The check of private members', () => {
     const modules = (await compile()).get(ModulesContainer);
     without(owner, member, () => checkInternals(modules));
     expect(warnings).toEqual([expect.stringMatching(warning)]);
+  });
+
+  it('says which `externals` help if a bundle has its own copy of the classes that it patches', async () => {
+    const app = await compile();
+    Object.assign(app.get(ExternalContextCreator), { filtersContextCreator: new (class OfOtherCopy {})() });
+    await app.init();
+    expect(warnings).toEqual([expect.stringContaining('add /^@nestjs\\/core\\// to `externals`')]);
   });
 
   it('notices that rxjs keeps its teardowns in another place', async () => {
