@@ -1,6 +1,6 @@
 import type { WithLockOptions } from '../locks/lock.options.js';
 import type { MethodSettings } from './decorators/with-lock.options.js';
-import type { ResponseArgument } from './internals/response-argument.js';
+import type { ResponseArgument } from './http/response-argument.js';
 
 export type MethodName = string | symbol;
 

@@ -1,7 +1,7 @@
 import { OncePerMethod } from '../../common/once-per-method.js';
 import { quote } from '../../common/redact.js';
 import type { Lock } from '../../locks/lock.js';
-import { logger } from './logger.js';
+import { logger } from '../call-logger.js';
 import type { MethodCall } from './method-call.js';
 
 /** What becomes of an Observable with `once` after its caller has left. */

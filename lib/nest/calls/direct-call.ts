@@ -1,10 +1,10 @@
 import { leaveUndone } from '../../locks/holding/held-lock.js';
 import type { Lock } from '../../locks/lock.js';
 import { isResolver } from '../internals/handler-metadata.js';
-import { callForRequest } from './http-call.js';
+import { callForRequest } from '../http/http-call.js';
 import type { Caller, MethodCall } from './method-call.js';
 import { callAsObservable } from './observable-call.js';
-import { warnOfReturnedHandler } from './returned-handlers.js';
+import { warnOfReturnedHandler } from '../http/returned-handlers.js';
 
 /**
  * Code that waits for the result: a service, a route, a resolver, a gateway or a queue. It gets each refusal as an

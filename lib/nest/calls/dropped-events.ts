@@ -1,6 +1,6 @@
 import { LockBusyError, LockError } from '../../common/errors.js';
 import { messageOf } from '../../common/redact.js';
-import { logger } from './logger.js';
+import { logger } from '../call-logger.js';
 
 const IF_BUSY =
   "If each event must be handled, set `wait`, or raise it. If one of the calls for a key is enough, set `onBusy: 'skip'`, which ends this warning.";

@@ -2,7 +2,7 @@ import { LockBusyError, LockError, LockShutdownError } from '../../common/errors
 import { isOutcomeRead } from '../internals/listeners.js';
 import { callDirectly } from './direct-call.js';
 import { DroppedEvents } from './dropped-events.js';
-import { logger } from './logger.js';
+import { logger } from '../call-logger.js';
 import type { Caller, MethodCall } from './method-call.js';
 
 const droppedEvents = new WeakMap<object, DroppedEvents>();

@@ -3,7 +3,7 @@ import { leaveUndone } from '../../locks/holding/held-lock.js';
 import type { Lock } from '../../locks/lock.js';
 import { isServerSentEvents } from '../internals/handler-metadata.js';
 
-import { callForRequest, limitResponse } from './http-call.js';
+import { callForRequest, limitResponse } from '../http/http-call.js';
 import { type MethodCall } from './method-call.js';
 import { ObservableWork } from './observable-work.js';
 

@@ -11,7 +11,7 @@ import { lacksTeardown, partsOf, watchLastSteps } from '../internals/subscriptio
 import { isUnaryCall } from '../internals/transports/grpc.js';
 import { currentDelivery } from '../messages/delivery.js';
 import { warnOfCancellation } from './cancellation-warnings.js';
-import { logger } from './logger.js';
+import { logger } from '../call-logger.js';
 import type { MethodCall } from './method-call.js';
 
 /** A source without a teardown may never end, and a client must not be able to keep a key busy by leaving. */

@@ -1,6 +1,6 @@
 import { Body, Get, Headers, Next, Param, Query, Res, Sse } from '@nestjs/common';
 import { DiscoveryModule, ModuleRef, type ModulesContainer } from '@nestjs/core';
-import { logger } from '../calls/logger.js';
+import { logger } from '../call-logger.js';
 import { canBindFactories, canRecognizeAliases, instancesOf, modulesOf, type NestModule } from './container.js';
 import { canPatchEventStreams } from './event-streams.js';
 import { canPrependFilter, patchesCopyOfNest } from './exception-filters.js';
@@ -20,8 +20,8 @@ import {
 import { isEventEmitterModule, LISTENER_METADATA } from './listeners.js';
 import { canFindMicroservices } from './microservices.js';
 import { isBullMqModule, PROCESSOR_METADATA } from './queue-workers.js';
-import { knowsResponseParameters } from './response-argument.js';
 import { canAddRouteArguments } from './route-arguments.js';
+import { knowsResponseParameters } from './route-parameters.js';
 import { isSchedulerModule } from './scheduler.js';
 import { canFindPromises } from './subscriptions.js';
 import { warnOfVersion } from './unsupported-version.js';

@@ -1,4 +1,4 @@
-import { logger } from '../calls/logger.js';
+import { logger } from '../call-logger.js';
 
 /** @param effect what doesn't work, because the package has changed a private member */
 export function warnOfVersion(packageName: string, effect: string): void {

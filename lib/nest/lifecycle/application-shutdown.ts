@@ -4,7 +4,7 @@ import { waitAtMost } from '../../common/promises.js';
 import { systemRuntime } from '../../common/runtime.js';
 import { currentTick } from '../../jobs/job.js';
 import type { Shutdown } from '../../locks/shutdown/shutdown.js';
-import { OpenRequests } from '../calls/open-requests.js';
+import { OpenRequests } from '../http/open-requests.js';
 import { findQueueJob } from '../calls/queue-jobs.js';
 import { watchExit } from './exit-warning.js';
 import { instancesOf } from '../internals/container.js';

@@ -7,7 +7,7 @@ import {
   LockOptionsError,
   LockUnavailableError,
 } from '../../../../lib/common/errors.js';
-import { logger } from '../../../../lib/nest/calls/logger.js';
+import { logger } from '../../../../lib/nest/call-logger.js';
 import type { Acknowledgment, Envelope, Settlement } from '../../../../lib/nest/internals/transports/transport.js';
 import { currentDelivery, Delivery, type DeliveryContext } from '../../../../lib/nest/messages/delivery.js';
 import { onTestFinished } from '../../../support/on-test-finished.js';

@@ -6,9 +6,9 @@ import { leaveUndone } from '../../locks/holding/held-lock.js';
 import type { Lock } from '../../locks/lock.js';
 import { isServerSentEvents } from '../internals/handler-metadata.js';
 import { type HttpResponse } from './http-response.js';
-import { logger } from './logger.js';
+import { logger } from '../call-logger.js';
 
-import type { MethodCall } from './method-call.js';
+import type { MethodCall } from '../calls/method-call.js';
 import { warnOfReturnedHandler } from './returned-handlers.js';
 import { StreamedResult } from './streamed-result.js';
 

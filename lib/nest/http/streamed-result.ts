@@ -5,11 +5,11 @@ import { afterPromises } from '../../common/runtime.js';
 import { HeldLock, leaveUndone } from '../../locks/holding/held-lock.js';
 import type { Lock } from '../../locks/lock.js';
 import { isServerSentEvents } from '../internals/handler-metadata.js';
-import { warnOfCancellation } from './cancellation-warnings.js';
+import { warnOfCancellation } from '../calls/cancellation-warnings.js';
 import type { HttpResponse } from './http-response.js';
-import { logger } from './logger.js';
-import type { MethodCall } from './method-call.js';
-import { ObservableWork } from './observable-work.js';
+import { logger } from '../call-logger.js';
+import type { MethodCall } from '../calls/method-call.js';
+import { ObservableWork } from '../calls/observable-work.js';
 
 /** How many of its events an `@Sse()` route with `once` has sent, or that its Observable has failed. */
 type SentEvents = 'none' | 'some' | 'all' | 'failed';

@@ -1,13 +1,9 @@
 import { type Type } from '@nestjs/common';
 import type { ServerResponse } from 'node:http';
-import { ROUTE_ARGS_METADATA, RouteParamtypes, type RouteArguments } from './handler-metadata.js';
+import { readRouteParameters } from '../internals/route-parameters.js';
+import type { ArgumentFactory } from '../internals/route-arguments.js';
+import { HttpResponse } from './http-response.js';
 import { isCopiedPlaceholder, Placeholder } from './response-placeholder.js';
-import type { ArgumentFactory } from './route-arguments.js';
-
-import { HttpResponse } from '../calls/http-response.js';
-
-/** Nest stores here whether the handler declares `@Res({ passthrough: true })`. */
-const RESPONSE_PASSTHROUGH_METADATA = '__responsePassthrough__';
 
 /** The arguments of a call, without the placeholder. */
 export interface CallArguments {
@@ -30,14 +26,13 @@ export class ResponseArgument {
 
   /** Reads the parameters of a route handler. Returns a function that creates its placeholder, if it has no `@Res()`. */
   locate(controller: Type, name: string | symbol, wrapper: object): ArgumentFactory | undefined {
-    const { parameters, passthrough } = declaredParameters(controller, name);
-    const ofKind = (kind: number) => parameters.find(([key]) => key.startsWith(`${kind}:`))?.[1];
-    const declared = ofKind(RouteParamtypes.RESPONSE);
-    this.#isSentByHandler = (declared ?? ofKind(RouteParamtypes.NEXT)) !== undefined && !passthrough;
-    this.#nextIndex = ofKind(RouteParamtypes.NEXT)?.index;
-    this.#isAdded = !declared;
-    this.#index = declared?.index ?? Math.max(-1, ...parameters.map(([, { index }]) => index)) + 1;
-    return declared ? undefined : (response, handler) => new Placeholder(response, handler !== wrapper);
+    const { responseIndex, nextIndex, isPassthrough, count } = readRouteParameters(controller, name);
+    this.#isSentByHandler = (responseIndex ?? nextIndex) !== undefined && !isPassthrough;
+    this.#nextIndex = nextIndex;
+    this.#isAdded = responseIndex === undefined;
+    this.#index = responseIndex ?? count;
+    if (!this.#isAdded) return undefined;
+    return (response, handler) => new Placeholder(response, handler !== wrapper);
   }
 
   /** @param reserved the parameters that the lock fills */
@@ -73,19 +68,4 @@ export class ResponseArgument {
       nextIndex: this.#nextIndex,
     });
   }
-}
-
-/** Whether this file understands the metadata of a method that has `@Res({ passthrough: true })` and then `@Next()`. */
-export function knowsResponseParameters(controller: Type, name: string): boolean {
-  const { parameters, passthrough } = declaredParameters(controller, name);
-  const indexOf = (key: string) => parameters.find(([each]) => each === key)?.[1].index;
-  return (
-    passthrough === true && indexOf(`${RouteParamtypes.RESPONSE}:0`) === 0 && indexOf(`${RouteParamtypes.NEXT}:1`) === 1
-  );
-}
-
-function declaredParameters(controller: Type, name: string | symbol) {
-  const all = (Reflect.getMetadata(ROUTE_ARGS_METADATA, controller, name) ?? {}) as RouteArguments;
-  const passthrough: unknown = Reflect.getMetadata(RESPONSE_PASSTHROUGH_METADATA, controller, name);
-  return { parameters: Object.entries(all), passthrough };
 }

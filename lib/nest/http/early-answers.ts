@@ -3,7 +3,7 @@ import { messageOf } from '../../common/redact.js';
 import { isServerSentEvents } from '../internals/handler-metadata.js';
 import type { LockedMethod } from '../locked-method.js';
 import type { HttpResponse } from './http-response.js';
-import { logger } from './logger.js';
+import { logger } from '../call-logger.js';
 
 /*
  * A middleware or an interceptor can answer a request before its handler has the lock. If that answer reports no error,

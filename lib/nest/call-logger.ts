@@ -1,3 +1,3 @@
-import { createLogger } from '../logger.js';
+import { createLogger } from './logger.js';
 
 export const logger = createLogger('WithLock');

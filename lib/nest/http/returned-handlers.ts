@@ -1,12 +1,10 @@
 import { OncePerMethod } from '../../common/once-per-method.js';
-import { isRouteHandler } from '../internals/handler-metadata.js';
+import { isRouteHandler, ORPC_PROCEDURE } from '../internals/handler-metadata.js';
 import { describeMethod, type LockedMethod } from '../locked-method.js';
-import { logger } from './logger.js';
-import type { MethodCall } from './method-call.js';
+import { logger } from '../call-logger.js';
+import type { MethodCall } from '../calls/method-call.js';
 
 /* With ts-rest and oRPC, a method of a controller only returns a handler, which an interceptor calls later. */
-
-const ORPC_PROCEDURE = '~orpc';
 
 const warnings = new OncePerMethod(logger);
 

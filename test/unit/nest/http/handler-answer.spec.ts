@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { IncomingMessage, ServerResponse } from 'node:http';
 import { Socket } from 'node:net';
-import { HandlerAnswer } from '../../../lib/nest/calls/handler-answer.js';
+import { HandlerAnswer } from '../../../../lib/nest/http/handler-answer.js';
 
 describe('The answer of a route handler', () => {
   it('does not count if `end` throws, so that the error which the handler passes on does', () => {

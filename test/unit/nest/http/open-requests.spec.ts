@@ -5,9 +5,9 @@ import { createServer, get, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
-import { currentTick, type TickScope } from '../../../lib/jobs/job.js';
-import { OpenRequests, runsForRequest } from '../../../lib/nest/calls/open-requests.js';
-import { eventually } from '../../support/eventually.js';
+import { currentTick, type TickScope } from '../../../../lib/jobs/job.js';
+import { OpenRequests, runsForRequest } from '../../../../lib/nest/http/open-requests.js';
+import { eventually } from '../../../support/eventually.js';
 
 setFlagsFromString('--expose-gc');
 const collectGarbage = runInNewContext('gc') as () => void;

@@ -1,7 +1,7 @@
 import { afterEach, expect, it, jest } from '@jest/globals';
 import { Get } from '@nestjs/common';
 import { WithLock } from 'nestjs-fenced-lock';
-import { answerOf, closeApplications, startRoutes } from '../../integration/nest/route-application.js';
+import { answerOf, closeApplications, startRoutes } from '../../../integration/nest/route-application.js';
 
 afterEach(async () => {
   jest.restoreAllMocks();

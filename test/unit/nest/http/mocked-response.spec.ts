@@ -3,7 +3,7 @@ import { Controller, Get, Res } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { LockingTestingModule } from 'nestjs-fenced-lock/testing';
-import { onTestFinished } from '../../support/on-test-finished.js';
+import { onTestFinished } from '../../../support/on-test-finished.js';
 
 /** Like the mocks of other packages, it has only some members of a response, and no `off`. */
 function mockResponse() {

@@ -3,9 +3,9 @@ import { once } from 'node:events';
 import { IncomingMessage, ServerResponse } from 'node:http';
 import { connect, createServer, type Http2ServerResponse } from 'node:http2';
 import { Socket, type AddressInfo } from 'node:net';
-import { onResponseEnd } from '../../../lib/nest/calls/response-events.js';
-import { sentStatusOf } from '../../../lib/nest/internals/sent-status.js';
-import { onTestFinished } from '../../support/on-test-finished.js';
+import { onResponseEnd } from '../../../../lib/nest/http/response-events.js';
+import { sentStatusOf } from '../../../../lib/nest/internals/sent-status.js';
+import { onTestFinished } from '../../../support/on-test-finished.js';
 
 it('A response that waits for an earlier one notices the end of their connection after that one was sent', async () => {
   const connection = new Socket();
