@@ -38,7 +38,7 @@ function subscribe(call: MethodCall, subscriber: Subscriber<unknown>, onSuccess?
     // Nest sends the last value only when the Observable has completed.
     subscriber.complete();
     await response.waitForEnd();
-    if (response.hasFailed) leaveUndone(lock);
+    if (response.outcome.hasResponseFailed) leaveUndone(lock);
     removeLimits();
   };
   const onSkip = (): void => {

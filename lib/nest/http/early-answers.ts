@@ -20,7 +20,8 @@ const droppedCalls = new OncePerMethod(logger);
 
 /** For a call that didn't get its lock, although its caller still waited for it. */
 export function reportDroppedCall(call: RouteCall, response: HttpResponse, error: unknown): void {
-  if (response.isAccepted) {
+  const state = response.clientState;
+  if (state === 'accepting' || state === 'accepted') {
     logger.error(
       `A call of ${call.instanceName} did not run, although its request was answered with 202. ${messageOf(error)}`,
     );
@@ -36,9 +37,10 @@ export function reportCancelledCall(call: RouteCall, response: HttpResponse): vo
 }
 
 function warnIfAnswered(call: RouteCall, response: HttpResponse, advice: string): void {
-  const status = response.successStatus;
+  const { clientState, sentStatus: status } = response;
+  if (clientState !== 'accepted' && clientState !== 'dismissed') return;
   // An open event stream gets the refusal as an event.
-  if (status === undefined || isServerSentEvents(call.handler)) return;
+  if (isServerSentEvents(call.handler)) return;
   // An interceptor with `retry` calls the handler again.
   if (response.hasHandlerRun) return;
   droppedCalls.warn(

@@ -21,10 +21,10 @@ export function callForRequest(call: MethodCall, response: HttpResponse): Promis
       try {
         // Only work with `once` needs to know whether it has failed.
         const result = await (call.method.workNameOf
-          ? response.watchHandler(call.args, () => invokeToEnd(call, lock))
+          ? response.outcome.watchHandler(call.args, () => invokeToEnd(call, lock))
           : call.invokeAsync(lock));
         warnOfReturnedHandler(call, result);
-        if (response.hasHandlerFailed(result)) leaveUndone(lock);
+        if (response.outcome.hasHandlerFailed(result)) leaveUndone(lock);
         if (!response.isStreamed(result)) return result;
         removeLimits ??= limitResponse(call, response, lock);
         const streamed = new StreamedResult(call, lock, result);

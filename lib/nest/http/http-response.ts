@@ -6,11 +6,11 @@ import { queueMicrotask } from '../../common/runtime.js';
 import type { LockManager } from '../../manager/lock-manager.js';
 import { markAsSkipped } from '../internals/event-streams.js';
 import { sentStatusOf } from '../internals/sent-status.js';
-import { HandlerAnswer, isRedirect } from './handler-answer.js';
-import { FIRST_ERROR_STATUS, HandlerStatus } from './handler-status.js';
+import { FIRST_ERROR_STATUS } from './handler-status.js';
 import { markAsEndless } from './open-requests.js';
 import { destroyResponse, onResponseEnd, onResponseStart } from './response-events.js';
-import { isStream, isWebResponse } from './streams.js';
+import { isStream } from './streams.js';
+import { WorkOutcome, type ResponseParameters } from './work-outcome.js';
 
 /** Not an official status. Access logs show it for a client that has disconnected. */
 const CLIENT_CLOSED_REQUEST = 499;
@@ -18,59 +18,38 @@ const ACCEPTED = 202;
 
 const handledResponses = new WeakSet<ServerResponse>();
 
-/** What the parameters of a route handler let it do with its response. */
-export interface ResponseParameters {
-  readonly isSentByHandler: boolean;
-  /** Whether the handler has the response as a parameter, and so can set its status. */
-  readonly isKnownToHandler: boolean;
-  /** The position of `@Next()`. */
-  readonly nextIndex: number | undefined;
-}
+/**
+ * What the client has got, from the handler or from other code.
+ * - `pending`: nothing yet, or only a part.
+ * - `cut off`: its connection has closed before the end.
+ * - `accepting`, `accepted`: the start of an answer with 202, or all of it. The request will be handled later.
+ * - `dismissed`: another whole answer that reports no error, such as a cached result or a redirect.
+ * - `error`: a whole answer with an error status.
+ */
+export type ClientState = 'pending' | 'cut off' | 'accepting' | 'accepted' | 'dismissed' | 'error';
 
 /** The response of a route handler with `@WithLock`. The lock is held until the response has been sent. */
 export class HttpResponse {
-  #handlerStatus: HandlerStatus | undefined;
-  #answer: HandlerAnswer | undefined;
   #hasClientLeft = false;
   /** Whether the handler sends the response through `@Res()` or `@Next()`. Otherwise Nest sends its result. */
   readonly isSentByHandler: boolean;
+  /** Whether the work has succeeded, which `clientState` doesn't say. */
+  readonly outcome: WorkOutcome;
 
   /** @param fastifyReply the object that Fastify has around the response */
   constructor(
     private readonly response: ServerResponse,
-    private readonly fastifyReply: object | undefined,
-    private readonly parameters: ResponseParameters,
+    fastifyReply: object | undefined,
+    parameters: ResponseParameters,
   ) {
     this.isSentByHandler = parameters.isSentByHandler;
-  }
-
-  /**
-   * Runs the handler, and keeps its status and its answer apart from those of other code, for `hasHandlerFailed`.
-   * @param args the arguments that the handler will get
-   */
-  watchHandler(args: unknown[], handler: () => Promise<unknown>): Promise<unknown> {
-    if (this.isSentByHandler) this.#watchAnswer(args);
-    if (!this.parameters.isKnownToHandler) return handler();
-    this.#handlerStatus = new HandlerStatus(this.response);
-    return this.#handlerStatus.watch(handler);
-  }
-
-  #watchAnswer(args: unknown[]): void {
-    const { isKnownToHandler, nextIndex } = this.parameters;
-    const answer = new HandlerAnswer(() => this.#handlerStatus?.isOtherCode === true);
-    this.#answer = answer;
-    if (nextIndex !== undefined && typeof args[nextIndex] === 'function') {
-      args[nextIndex] = answer.watchNext(args[nextIndex] as () => unknown);
-    }
-    if (!isKnownToHandler) return;
-    if (this.fastifyReply) answer.watchFastifyReply(this.fastifyReply);
-    else answer.watchResponse(this.response);
+    this.outcome = new WorkOutcome(response, fastifyReply, parameters);
   }
 
   /** Whether the body is still being sent after the handler has returned `result`. */
   isStreamed(result: unknown): boolean {
     if (!this.isSentByHandler) return isStream(result) || isObservable(result);
-    return !this.response.writableEnded && this.#handlerStatus?.statusIfReplaced === undefined;
+    return !this.response.writableEnded && !this.outcome.isAnswerReplaced;
   }
 
   /** Whether the client may have received a part of the response. */
@@ -78,59 +57,24 @@ export class HttpResponse {
     return this.response.headersSent;
   }
 
-  /**
-   * Whether the handler itself reports an error, with its status, its result or a call of its framework. An
-   * interceptor can answer in its place, for example after a timeout, which says nothing about the work.
-   */
-  hasHandlerFailed(result: unknown): boolean {
-    if (this.#answer?.isError) return true;
-    // Fastify treats a returned error like a thrown one. Express sends it as data.
-    if (this.fastifyReply && !this.isSentByHandler && result instanceof Error) return !isRedirect(result);
-    if (isWebResponse(result)) return result.status >= FIRST_ERROR_STATUS;
-    // The handler has left the answer to Nest, and no other code has sent one.
-    if (!this.isSentByHandler && !this.hasStarted) return this.parameters.isKnownToHandler && this.hasErrorStatus;
-    const status = this.#handlerStatus?.statusIfReplaced;
-    return status === undefined ? this.isSentByHandler && this.hasErrorStatus : status >= FIRST_ERROR_STATUS;
+  get clientState(): ClientState {
+    const isWhole = this.response.writableEnded && !this.#hasClientLeft;
+    if (this.hasStarted && this.sentStatus === ACCEPTED) return isWhole ? 'accepted' : 'accepting';
+    if (!isWhole) return this.#hasClientLeft ? 'cut off' : 'pending';
+    return this.sentStatus < FIRST_ERROR_STATUS ? 'dismissed' : 'error';
+  }
+
+  /** It can differ from `statusCode`, which Nest also sets after other code has answered. */
+  get sentStatus(): number {
+    return sentStatusOf(this.response);
   }
 
   get isDisconnected(): boolean {
     return this.response.destroyed || this.response.req.socket?.destroyed;
   }
 
-  /** Read this after the end. Work whose response reports an error or breaks off is not done, because the client asks again. */
-  get hasFailed(): boolean {
-    return this.hasErrorStatus || !this.isComplete;
-  }
-
-  get hasErrorStatus(): boolean {
-    return this.response.statusCode >= FIRST_ERROR_STATUS;
-  }
-
   markAsEndless(): void {
     markAsEndless(this.response);
-  }
-
-  /** Whether the whole body was written, or has been passed to the framework. */
-  get isComplete(): boolean {
-    if (this.#answer?.isError) return false;
-    return this.#answer?.isWhole === true || this.response.writableEnded;
-  }
-
-  /** Whether the client was told that its request will be handled later. */
-  get isAccepted(): boolean {
-    return this.hasStarted && sentStatusOf(this.response) === ACCEPTED;
-  }
-
-  /** Whether the client has got another answer that reports no error, such as a cached result or a redirect. */
-  get isDismissed(): boolean {
-    return this.successStatus !== undefined && !this.isAccepted;
-  }
-
-  /** Undefined unless the client has got a whole answer that reports no error. */
-  get successStatus(): number | undefined {
-    if (!this.response.writableEnded || this.#hasClientLeft) return undefined;
-    const status = sentStatusOf(this.response);
-    return status < FIRST_ERROR_STATUS ? status : undefined;
   }
 
   /** Whether `handlerRuns` was called for any call of this request. */
@@ -156,11 +100,13 @@ export class HttpResponse {
     const abort = (): void => controller.abort(new HttpException(message, CLIENT_CLOSED_REQUEST));
     let isBlocked = false;
     const onBlocked = (): void => {
-      if (!isBlocked && this.isDismissed) queueMicrotask(abort);
+      if (!isBlocked && this.clientState === 'dismissed') queueMicrotask(abort);
       isBlocked = true;
     };
     const stop = this.onEnd(() => {
-      if (this.isDismissed ? isBlocked : !this.isAccepted) abort();
+      const state = this.clientState;
+      if (state === 'accepting' || state === 'accepted') return;
+      if (state !== 'dismissed' || isBlocked) abort();
     });
     return { onBlocked, stop };
   }

@@ -41,7 +41,7 @@ export class StreamedResult {
   /** Call this when the response has ended. Resolves when the lock can be released. */
   async responseEnded(response: HttpResponse): Promise<void> {
     if (this.#isEventStream && isObservable(this.value)) return this.#eventStreamEnded(response);
-    if (response.hasFailed) leaveUndone(this.lock);
+    if (response.outcome.hasResponseFailed) leaveUndone(this.lock);
     if (!isObservable(this.value)) return;
     // If the client had left before the handler returned, Nest may have yet to subscribe.
     await new Promise<void>(afterPromises);
@@ -51,7 +51,7 @@ export class StreamedResult {
 
   /** Nest ends an event stream with the status 200, even after an error or a disconnect. */
   #eventStreamEnded(response: HttpResponse): void {
-    if (this.#sentEvents === 'all' && !response.hasFailed) return;
+    if (this.#sentEvents === 'all' && !response.outcome.hasResponseFailed) return;
     const { call, lock } = this;
     // After a loss, the package itself has closed the connection.
     const hasCallerLeft = this.#sentEvents === 'some' && !lock.loss;
