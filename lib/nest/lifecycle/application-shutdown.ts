@@ -141,8 +141,8 @@ export class ApplicationShutdown {
   }
 
   /**
-   * Nest closes workers in its last hook. While the shutdown waits, they would keep fetching jobs, which then lose their
-   * database.
+   * `@nestjs/bullmq` closes its workers in a shutdown hook, and which one depends on its version. While the shutdown waits
+   * before that hook, they would keep fetching jobs, which then lose their database.
    */
   private async closeQueueWorkers(isDelayed: boolean): Promise<void> {
     const processors = instancesOf(this.modules.values()).filter(isQueueProcessor);
