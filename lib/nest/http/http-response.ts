@@ -93,22 +93,22 @@ export class HttpResponse {
 
   /**
    * Aborts `controller` when the client disconnects or gets an error. Any other answer but 202 aborts it only if the call
-   * is blocked, so that the call still gets a free key, as it does without `wait`.
+   * must wait, so that the call still gets a free key, as it does without `wait`.
    */
-  watchWait(controller: AbortController): { readonly onBlocked: () => void; readonly stop: () => void } {
+  watchWait(controller: AbortController): { readonly onMustWait: () => void; readonly stop: () => void } {
     const message = 'The client disconnected while its request waited for a lock.';
     const abort = (): void => controller.abort(new HttpException(message, CLIENT_CLOSED_REQUEST));
-    let isBlocked = false;
-    const onBlocked = (): void => {
-      if (!isBlocked && this.clientState === 'dismissed') queueMicrotask(abort);
-      isBlocked = true;
+    let mustWait = false;
+    const onMustWait = (): void => {
+      if (!mustWait && this.clientState === 'dismissed') queueMicrotask(abort);
+      mustWait = true;
     };
     const stop = this.onEnd(() => {
       const state = this.clientState;
       if (state === 'accepting' || state === 'accepted') return;
-      if (state !== 'dismissed' || isBlocked) abort();
+      if (state !== 'dismissed' || mustWait) abort();
     });
-    return { onBlocked, stop };
+    return { onMustWait, stop };
   }
 
   /** Sends an empty response if the handler would have sent it, but doesn't run. Otherwise Nest sends it. */

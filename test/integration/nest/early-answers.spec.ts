@@ -244,7 +244,7 @@ describe.each(['Express', 'Fastify'])('On %s, an answer during the first attempt
     [202, {}, ['events'], 3, 3],
     [408, {}, ['events'], 1, 0],
   ])(
-    'with %d and %j for the free keys %j lets these of %d calls run: %d',
+    'with the status %d, %j and the free keys %j gets %d calls, and lets %d run',
     async (status, options, keys, calls, runs) => {
       const { send, logs } = await startSlow(status, options, keys);
       expect(await send(calls)).toBe(runs);

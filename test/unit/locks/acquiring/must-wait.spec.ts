@@ -7,54 +7,54 @@ const SHARED = { mode: 'shared' } as const;
 
 function setUp() {
   const { runtime, memory, store, locks } = manualLocks();
-  const blocked = new Set<string>();
+  const waiting = new Set<string>();
   const ask = (name: string, options: LockOptions = {}): void => {
-    const onBlocked = (): void => void blocked.add(name);
-    locks.acquire('a', withSettings({ wait: '1m', ...options }, { onBlocked })).catch(() => undefined);
+    const onMustWait = (): void => void waiting.add(name);
+    locks.acquire('a', withSettings({ wait: '1m', ...options }, { onMustWait })).catch(() => undefined);
   };
-  return { runtime, memory, store, blocked, ask };
+  return { runtime, memory, store, waiting, ask };
 }
 
-describe('A waiting call counts as blocked', () => {
+describe('A call must wait', () => {
   it('behind an exclusive call, even if it is a reader and a reader is first', () => {
-    const { store, blocked, ask } = setUp();
+    const { store, waiting, ask } = setUp();
     store.fail('acquire', 'hang');
     ask('first reader', SHARED);
     ask('second reader', SHARED);
     ask('writer');
     ask('late reader', SHARED);
-    expect([...blocked]).toEqual(['writer', 'late reader']);
+    expect([...waiting]).toEqual(['writer', 'late reader']);
   });
 
   it('behind a reader that is refused, or was refused before', async () => {
-    const { runtime, memory, blocked, ask } = setUp();
+    const { runtime, memory, waiting, ask } = setUp();
     await memory.acquire('a', 'other', 30_000);
     ask('first', SHARED);
     ask('second', SHARED);
     await runtime.advance(1);
     ask('third', SHARED);
-    expect([...blocked]).toEqual(['first', 'second', 'third']);
+    expect([...waiting]).toEqual(['first', 'second', 'third']);
   });
 
   it.each([
     [MOST_SPLIT_VOTES, []],
     [MOST_SPLIT_VOTES + 1, ['call']],
   ])('only after more split votes than a call without `wait` survives (%d)', async (splitVotes, expected) => {
-    const { runtime, memory, blocked, ask } = setUp();
+    const { runtime, memory, waiting, ask } = setUp();
     const acquire = memory.acquire.bind(memory);
     let attempts = 0;
     memory.acquire = async (...args) =>
       ++attempts <= splitVotes ? { acquired: false, splitVote: true } : acquire(...args);
     ask('call');
     await runtime.advance(10_000);
-    expect([attempts, [...blocked]]).toEqual([splitVotes + 1, expected]);
+    expect([attempts, [...waiting]]).toEqual([splitVotes + 1, expected]);
   });
 
   it('if the store grants its key, but cannot tell whether its work is done', async () => {
-    const { runtime, store, blocked, ask } = setUp();
+    const { runtime, store, waiting, ask } = setUp();
     store.fail('isDone', 'reject');
     ask('call', { once: 'work' });
     await runtime.advance(1);
-    expect([...blocked]).toEqual(['call']);
+    expect([...waiting]).toEqual(['call']);
   });
 });
