@@ -96,7 +96,7 @@ export class HttpResponse {
    * must wait, so that the call still gets a free key, as it does without `wait`.
    */
   watchWait(controller: AbortController): { readonly onMustWait: () => void; readonly stop: () => void } {
-    const message = 'The client disconnected while its request waited for a lock.';
+    const message = 'The client disconnected, or got an answer, while its request waited for a lock.';
     const abort = (): void => controller.abort(new HttpException(message, CLIENT_CLOSED_REQUEST));
     let mustWait = false;
     const onMustWait = (): void => {
