@@ -41,7 +41,8 @@ export class Search {
   /** Tries each bug alone, with its most promising tests. */
   async tryAlone() {
     await this.#runPlan(firstOf, async (trials, test, bugs) => {
-      for (const bug of bugs) await this.#tryGroup(trials, test, [bug]);
+      // A fragile test is slow, so it waits until other tests have noticed most bugs.
+      for (const bug of bugs) if (!trials.fragile.has(test)) await this.#tryGroup(trials, test, [bug]);
     });
   }
 
@@ -92,10 +93,10 @@ export class Search {
       for (let next = queue.shift(); next; next = queue.shift()) {
         const [file, plan] = next;
         for (const [test, bugs] of [...plan].sort(([a], [b]) => a.index - b.index)) await runTest(trials, test, bugs);
-        await trials.finishFile();
+        await trials.unload();
         this.#onProgress(`${file}: ${this.#kills.size} bugs noticed so far, ${queue.length} files to go`);
       }
-      await trials.close();
+      trials.close();
     };
     await Promise.all(Array.from({ length: this.#workers }, work));
   }

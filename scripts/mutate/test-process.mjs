@@ -9,6 +9,8 @@ import { NODE_FLAGS } from './jest-command.mjs';
 /** For loading a file, and for its `beforeAll` hooks. */
 const SETUP_LIMIT_MS = 60_000;
 const CLEANUP_LIMIT_MS = 3000;
+/** Node keeps the modules of each test file until the process ends. */
+const MAX_LOADS = 25;
 
 /** Keeps one test file at a time loaded in Jest, and runs its tests in their order, each one any number of times. */
 export class TestProcess {
@@ -17,9 +19,12 @@ export class TestProcess {
     stdio: 'ignore',
   });
   #messages = on(this.#child, 'message', { close: ['exit'] });
-  /** @type {string | undefined} */
-  #file;
-  loadedFiles = 0;
+  #isLoaded = false;
+  #loads = 0;
+
+  get canLoadAgain() {
+    return this.#child.connected && !this.#child.killed && this.#loads < MAX_LOADS;
+  }
 
   /**
    * @param {SurveyedTest} test
@@ -27,7 +32,7 @@ export class TestProcess {
    * @returns {Promise<Run>}
    */
   async run({ file, index, ms }, ids) {
-    if (file !== this.#file) await this.#load(file);
+    if (!this.#isLoaded) await this.#load(file);
     const limitMs = 500 + 4 * ms;
     this.#send({ index, ids, limitMs });
     await this.#expect('started', SETUP_LIMIT_MS);
@@ -36,10 +41,12 @@ export class TestProcess {
     return typeof run === 'object' ? run : { outcome: 'failed', reached: [] };
   }
 
-  /** Lets the last hooks of the file clean up. */
-  async close() {
-    await this.#unload();
-    this.kill();
+  /** Lets the last hooks of the file clean up. The next test gets new modules. */
+  async unload() {
+    if (!this.#isLoaded) return;
+    this.#isLoaded = false;
+    this.#send({ index: -1, ids: [], limitMs: 0 });
+    await this.#expect('idle', CLEANUP_LIMIT_MS);
   }
 
   kill() {
@@ -48,17 +55,11 @@ export class TestProcess {
 
   /** @param {string} file */
   async #load(file) {
-    if (this.#file) await this.#unload();
-    else if ((await this.#nextMessage(SETUP_LIMIT_MS)) !== 'idle') throw new Error("worker.mjs doesn't start.");
-    this.#file = file;
-    this.loadedFiles++;
+    const isNew = this.#loads++ === 0;
+    if (isNew && (await this.#nextMessage(SETUP_LIMIT_MS)) !== 'idle') throw new Error("worker.mjs doesn't start.");
+    this.#isLoaded = true;
     this.#send(file);
     await this.#expect('loaded', SETUP_LIMIT_MS);
-  }
-
-  async #unload() {
-    this.#send({ index: -1, ids: [], limitMs: 0 });
-    await this.#expect('idle', CLEANUP_LIMIT_MS);
   }
 
   /** @param {string | import('./environment.mjs').Order} message */

@@ -3,15 +3,14 @@ import { TestProcess } from './test-process.mjs';
 /** @typedef {import('./survey.mjs').SurveyedTest} SurveyedTest */
 /** @typedef {import('./test-process.mjs').Run} Run */
 
-/** Node keeps the modules of each test file until the process ends. */
-const FILES_PER_PROCESS = 15;
-
 /** Runs tests with bugs, and tells their failures from those of a busy machine or an earlier bug. */
 export class Trials {
   /** @type {TestProcess | undefined} */
   #process;
   /** @type {Set<SurveyedTest>} They fail without a bug when they run alone or twice. */
   #unusable = new Set();
+  /** @type {Set<SurveyedTest>} After a failure of these, their file had to be loaded again. */
+  fragile = new Set();
 
   /**
    * @param {SurveyedTest} test
@@ -24,9 +23,10 @@ export class Trials {
     if (first.outcome === 'passed') return first;
 
     if (!(await this.#passesWithoutBug(test))) {
-      this.#discardProcess();
+      this.fragile.add(test);
+      await this.unload();
       if (!(await this.#passesWithoutBug(test)) || !(await this.#passesWithoutBug(test))) {
-        this.#discardProcess();
+        await this.unload();
         this.#unusable.add(test);
         console.warn(`Left out, because it fails alone or twice: ${test.file}: ${test.title}`);
         return undefined;
@@ -35,16 +35,18 @@ export class Trials {
     if (ids.length > 1) return first;
 
     const second = await this.#runOnce(test, ids);
-    if (!(await this.#passesWithoutBug(test))) this.#discardProcess();
+    if (this.fragile.has(test) || !(await this.#passesWithoutBug(test))) await this.unload();
     return second;
   }
 
-  async finishFile() {
-    if (this.#process && this.#process.loadedFiles >= FILES_PER_PROCESS) await this.close();
+  /** Call it before the tests of another file. */
+  async unload() {
+    await this.#process?.unload();
+    if (!this.#process?.canLoadAgain) this.close();
   }
 
-  async close() {
-    await this.#process?.close();
+  close() {
+    this.#process?.kill();
     this.#process = undefined;
   }
 
@@ -58,12 +60,7 @@ export class Trials {
    * @param {string[]} ids
    */
   #runOnce(test, ids) {
-    this.#process ??= new TestProcess(test.file);
+    this.#process ??= new TestProcess();
     return this.#process.run(test, ids);
-  }
-
-  #discardProcess() {
-    this.#process?.kill();
-    this.#process = undefined;
   }
 }
