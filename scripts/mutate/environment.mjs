@@ -102,7 +102,8 @@ function runOrderedTests(switches) {
       const reached = order.ids.filter((id) => switches.reached.has(id));
       switches.reset([]);
       state.testTimeout = usualLimitMs;
-      const errors = test.errors.splice(0).flat();
+      // The second part of a pair is only a place in the file, which keeps the message of an earlier run.
+      const errors = test.errors.splice(0).map((error) => (Array.isArray(error) ? error[0] : error));
       const isLate = errors.some((error) => String(error).includes('Exceeded timeout'));
       await awaitOrder({ outcome: isLate ? 'timeout' : errors.length > 0 ? 'failed' : 'passed', reached });
       const { children } = test.parent;
