@@ -45,14 +45,19 @@ export function onResponseEnd(response: ServerResponse, listener: (isCutOff: boo
   const onFinish = (): void => end(false);
   const onClose = (): void => end(true);
   const removeListeners = (): void => {
-    response.removeListener('finish', onFinish);
-    response.removeListener('close', onClose);
+    removeListener(response, 'finish', onFinish);
+    removeListener(response, 'close', onClose);
     removeConnectionListener?.();
   };
   response.once('finish', onFinish);
   response.once('close', onClose);
   const removeConnectionListener = connection && onConnectionClose(connection, onClose);
   return removeListeners;
+}
+
+/** A mock can have only one of the two names of this method. */
+function removeListener(response: ServerResponse, event: string, listener: () => void): void {
+  response['off' in (response as object) ? 'off' : 'removeListener'](event, listener);
 }
 
 /** Replaces a method, if `target` has it. The proxy keeps its members, so that a mock can still tell its calls. */
@@ -106,6 +111,6 @@ function onConnectionClose(connection: Socket, listener: () => void): () => void
   return () => {
     if (!all.delete(listener) || all.size > 0) return;
     connectionListeners.delete(connection);
-    connection.removeListener('close', callAll);
+    connection.off('close', callAll);
   };
 }

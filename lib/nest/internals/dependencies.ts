@@ -1,5 +1,5 @@
 import type { ForwardReference, InjectionToken } from '@nestjs/common';
-import { INQUIRER } from '@nestjs/core';
+import { INQUIRER, ModuleRef } from '@nestjs/core';
 import { findProvider, type InstanceWrapper, type NestModule } from './container.js';
 
 type Token = InjectionToken | ForwardReference<() => InjectionToken>;
@@ -29,7 +29,9 @@ export function noticesLongCycles(loading: InstanceWrapper): boolean {
  * instance. Another instance would get only those noted so far, so this hides the notes until they are complete.
  */
 export function hideIncompleteProperties(wrapper: InstanceWrapper, module: NestModule): void {
-  if (Object.hasOwn(wrapper, 'getPropertiesMetadata')) return;
+  const { injector = {} } = (module.providers.get(ModuleRef)?.instance ?? {}) as { injector?: object };
+  // Later versions check this themselves, and also order their hooks by the notes.
+  if ('hasCompletePropertiesMetadata' in injector || Object.hasOwn(wrapper, 'getPropertiesMetadata')) return;
   const expected = propertiesOf(wrapper).filter(({ type }) => type !== INQUIRER && providerFor(module, type));
   const read = wrapper.getPropertiesMetadata.bind(wrapper) as () => Notes | undefined;
   const readIfComplete = (): Notes | undefined => {

@@ -204,3 +204,49 @@ it('The error of an instance from useFactory names init(), which gives it its ma
   await module.init();
   expect(await module.get(Schema).migrate()).toBe('migrated');
 });
+
+it('A mock for a property leaves the hook of a class with a lock behind that of its other property', async () => {
+  @Injectable()
+  class Database {
+    isReady = false;
+
+    async onModuleInit(): Promise<void> {
+      await new Promise((resolve) => setImmediate(resolve));
+      this.isReady = true;
+    }
+  }
+
+  @Injectable()
+  class Plain {
+    @Inject(Database) readonly database!: Database;
+    @Inject('mailer') readonly mailer: unknown;
+    wasReady: boolean | undefined;
+
+    onModuleInit(): void {
+      this.wasReady = this.database.isReady;
+    }
+  }
+
+  @Injectable()
+  class Locked extends Plain {
+    @WithLock('key')
+    async run(): Promise<void> {}
+  }
+
+  async function findsDatabaseReady(type: typeof Plain): Promise<boolean | undefined> {
+    const builder = Test.createTestingModule({
+      imports: [LockingTestingModule.forRoot()],
+      providers: [type, Database],
+    });
+    const module = await builder.useMocker(() => ({})).compile();
+    apps.push(await module.init());
+    return module.get(type).wasReady;
+  }
+  expect(await findsDatabaseReady(Locked)).toBe(await findsDatabaseReady(Plain));
+});
+
+it('Each provider of the lock module has a value, because an instrument can read it', async () => {
+  const app = await start([DistributedLockModule.forRoot({ store: new MemoryStore() })]);
+  const module = [...app.get(ModulesContainer).values()].find(({ metatype }) => metatype === DistributedLockModule)!;
+  expect([...module.providers.values()].filter(({ instance }) => !instance).map(({ name }) => name)).toEqual([]);
+});

@@ -42,6 +42,12 @@ describe.each<WithLockDecoratorOptions>([{}, { wait: '1s' }, { once: 'report' }]
       expect([response.writeHead.mock.calls, response.end.mock.calls]).toEqual([[[200]], [['a,b']]]);
     });
 
+    it('can have `off` instead of `removeListener`', async () => {
+      const response = Object.assign(mockResponse(), { off: jest.fn(), removeListener: undefined });
+      await (await createController(options)).download(response);
+      expect(response.end).toHaveBeenCalledWith('a,b');
+    });
+
     it('needs no `writeHead`', async () => {
       const response = mockResponse();
       await (await createController(options)).download(response);
