@@ -6,11 +6,11 @@ const WEB_URL = /\b(?:http|ws)s?:\/\/[^\s"]+/gi;
 const POSITION_IN_FRAME = /:\d+:\d+\)?$/;
 const UUID = /[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}/i;
 /** The secret after such a label can continue behind the next space. */
-const OPEN_LABEL = /(?:password|passwd|pwd)(?:=|":)|(?:password:|secret:|token":|Bearer)$/i;
+const OPEN_LABEL = /(?:password|passwd|pwd)(?:":|=(?<=".*)|:?$)|(?:secret:|token":|Bearer)$/i;
 /** A segment of a path with this length can be a token, as in the URL of a webhook. */
 const LONG_SEGMENT = /(?<!:\/)\/[^/;&?#]{20,}/g;
 /** The query, the fragment, and parameters after another separator. */
-const PARAMETERS = /([;&?#]).*/;
+const PARAMETERS = /([;&?#]|[,:][^/=]{0,40}=).*/;
 const PASSWORD_TO_END_OF_LINE = /((?:password|passwd|pwd)(?:\s*=|":)).*/gi;
 /** A short word after `Bearer` is no token, as in `Missing Bearer token`. */
 const LABELED_SECRET = /((?:password|secret): *|(?:secret|token)(?:=|": *")|Bearer (?=\S{16}))\S+/gi;
@@ -49,17 +49,16 @@ export function stackOf(error: unknown): string {
   return withoutPasswords(text, withoutJson).replace(WEB_URL, withoutTokens);
 }
 
-/** Drops the JSON after a URL. Only a scheme such as `s3` keeps its path, because that of a web address can be a key. */
+/** Drops the JSON after a URL, and the path of a web address, which can contain a key. */
 function withoutJson(word: string): string {
   const [address = ''] = word.split('"', 1);
   const json = word.slice(address.length);
-  const label = OPEN_LABEL.exec(json)?.[0];
-  const end = label ? ` ${label}` : '';
   const url = json.includes('@') || hasPassword(json) ? undefined : parseIfCertain(address);
-  if (!url) return `…${end}`;
-  const path = address.search(WEB_URL) === 0 ? '' : `${url.pathname}${url.search}${url.hash}`;
-  const shown = `${url.host.replace(/=.*/, '=…')}${path}`.replace(PARAMETERS, '$1…').replace(LONG_SEGMENT, '/…');
-  return `${url.protocol}//${shown}${end}`;
+  const path = url && address.search(WEB_URL) !== 0 ? `${url.pathname}${url.search}${url.hash}` : '';
+  const kept = url ? `${url.protocol}//${url.host.replace(/=.*/, '=…')}${path}` : '…';
+  const shown = kept.replace(PARAMETERS, '$1…').replace(LONG_SEGMENT, '/…');
+  const [label = ''] = OPEN_LABEL.exec(word) ?? [];
+  return shown.endsWith(label) ? shown : `${shown} ${label}`;
 }
 
 /** Hides the long segments of a web address. A UUID usually names a record, and Deno loads code from such addresses. */

@@ -65,6 +65,8 @@ it.each([
   // Other schemes keep their path.
   ['s3://exports/day=3/part-1 is corrupt', 's3://exports/day=3/part-1 is corrupt'],
   [`amqp://shop:secret@broker/${UUID}/y?key=secret`, 'amqp://broker/…/y?…'],
+  ['redis://cache:6379/0,auth=secret', 'redis://cache:6379/0,auth=…'],
+  ['db2://db:50000/shop:pin=secret;', 'db2://db:50000/shop:pin=…'],
   ['sqlserver://db;key=secret', 'sqlserver://db;…'],
   // All lose the JSON after them, whatever its fields are called.
   ['{"url":"https://a.test/x?a=1","params":{"appid":"secret"}} failed', '{"url":"https://a.test failed'],
@@ -72,6 +74,11 @@ it.each([
   ['{"url":"amqps://shop:secret@broker/orders","pin":"secret"}', '{"url":"amqps://broker/orders'],
   ['{"url":"https://a.test/x?a=1","password":"top secret"}', '{"url":"https://a.test password":…'],
   ['{"url":"https://a.test/x?a=1","h":"Bearer a-secret-that-is-long"}', '{"url":"https://a.test Bearer …'],
+  // A label still hides what follows it.
+  ["{url:'https://app@a.test/v1',password: 'secret'}", "{url:'https://a.test password: …"],
+  ['url="https://a.test/v1?x=1",password = secret', 'url="https://a.test password =…'],
+  ['amqp://app@broker/v1,secret: abc failed', 'amqp://broker/v1,secret: … failed'],
+  ['redis://cache?password=secret is down', '… is down'],
   // A later `@` can end a password.
   ['["https://a.test/x?key=secret","amqp://shop:secret@b/y"]', '["…'],
   ['{"url":"https://a.test","pass":"top@secret"}', '{"url":"…'],
