@@ -43,7 +43,8 @@ describe.each<WithLockDecoratorOptions>([{}, { wait: '1s' }, { once: 'report' }]
     });
 
     it('can have `off` instead of `removeListener`', async () => {
-      const response = Object.assign(mockResponse(), { off: jest.fn(), removeListener: undefined });
+      const response = Object.assign(mockResponse(), { off: jest.fn() });
+      Reflect.deleteProperty(response, 'removeListener');
       await (await createController(options)).download(response);
       expect(response.end).toHaveBeenCalledWith('a,b');
     });
