@@ -6,11 +6,11 @@ const WEB_URL = /\b(?:http|ws)s?:\/\/[^\s"]+/gi;
 const POSITION_IN_FRAME = /:\d+:\d+\)?$/;
 const UUID = /[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}/i;
 /** The secret after such a label can continue behind the next space. */
-const OPEN_LABEL = /(?:password|passwd|pwd)(?:":|=(?<=".*)|:?$)|(?:secret:|token":|Bearer)$/i;
+const OPEN_LABEL = /(?<!=)(?:password|passwd|pwd)(?:":|=(?<=".{0,200})|:?$)|(?:secret:|token":|Bearer)$/i;
 /** A segment of a path with this length can be a token, as in the URL of a webhook. */
 const LONG_SEGMENT = /(?<!:\/)\/[^/;&?#]{20,}/g;
 /** The query, the fragment, and parameters after another separator. */
-const PARAMETERS = /([;&?#]|[,:][^/=]{0,40}=).*/;
+const PARAMETERS = /([;&?#]|[,:][^/=;&?#]{0,40}=).*/;
 const PASSWORD_TO_END_OF_LINE = /((?:password|passwd|pwd)(?:\s*=|":)).*/gi;
 /** A short word after `Bearer` is no token, as in `Missing Bearer token`. */
 const LABELED_SECRET = /((?:password|secret): *|(?:secret|token)(?:=|": *")|Bearer (?=\S{16}))\S+/gi;
@@ -61,7 +61,7 @@ function withoutJson(word: string): string {
   return shown.endsWith(label) ? shown : `${shown} ${label}`;
 }
 
-/** Hides the long segments of a web address. A UUID usually names a record, and Deno loads code from such addresses. */
+/** Hides long segments. A UUID usually names a record, and a stack of Deno has web addresses. */
 function withoutTokens(address: string): string {
   if (POSITION_IN_FRAME.test(address)) return address;
   return address.replace(LONG_SEGMENT, (segment) => (segment.replace(UUID, '').match(LONG_SEGMENT) ? '/…' : segment));

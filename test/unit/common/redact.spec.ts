@@ -67,6 +67,7 @@ it.each([
   [`amqp://shop:secret@broker/${UUID}/y?key=secret`, 'amqp://broker/…/y?…'],
   ['redis://cache:6379/0,auth=secret', 'redis://cache:6379/0,auth=…'],
   ['db2://db:50000/shop:pin=secret;', 'db2://db:50000/shop:pin=…'],
+  ['nats://broker:4222?secret==', 'nats://broker:4222?…'],
   ['sqlserver://db;key=secret', 'sqlserver://db;…'],
   // All lose the JSON after them, whatever its fields are called.
   ['{"url":"https://a.test/x?a=1","params":{"appid":"secret"}} failed', '{"url":"https://a.test failed'],
@@ -79,6 +80,7 @@ it.each([
   ['url="https://a.test/v1?x=1",password = secret', 'url="https://a.test password =…'],
   ['amqp://app@broker/v1,secret: abc failed', 'amqp://broker/v1,secret: … failed'],
   ['redis://cache?password=secret is down', '… is down'],
+  ['GET https://a.test/?grant_type=password: 401 Unauthorized', 'GET https://a.test 401 Unauthorized'],
   // A later `@` can end a password.
   ['["https://a.test/x?key=secret","amqp://shop:secret@b/y"]', '["…'],
   ['{"url":"https://a.test","pass":"top@secret"}', '{"url":"…'],
