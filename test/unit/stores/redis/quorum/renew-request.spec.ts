@@ -1,3 +1,5 @@
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { LockUnavailableError } from '../../../../../lib/common/errors.js';
 import type { RenewalRequest } from '../../../../../lib/stores/lock-store.js';
@@ -5,6 +7,12 @@ import type { LockNode, RenewalBatch, BatchRenewalHandler } from '../../../../..
 import { classify } from '../../../../../lib/stores/redis/node/node-errors.js';
 import { BatchRenewal } from '../../../../../lib/stores/redis/quorum/renew-request.js';
 import { NodeGroup } from '../../../../../lib/stores/redis/quorum/quorum-request.js';
+import { RedlockStore } from '../../../../../lib/stores/redis/redlock.store.js';
+import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
+import { promisedNode } from '../promised.js';
+
+setFlagsFromString('--expose-gc');
+const collectGarbage = runInNewContext('gc') as () => void;
 
 const TTL_MS = 30_000;
 const RENEWALS_PER_MINUTE = 6;
@@ -201,5 +209,23 @@ describe('BatchRenewal', () => {
         ttlMs: TTL_MS,
       },
     ]);
+  });
+});
+
+describe('The renewal of one lock', () => {
+  it('does not stay in memory after the nodes have replied', async () => {
+    const requests: WeakRef<object>[] = [];
+    const node = promisedNode('a', async (request) => {
+      requests.push(new WeakRef(request));
+      return { status: 'yes', token: 1 };
+    });
+    const settings = { nodeTimeoutMs: 50, quarantineMs: 0, log: () => undefined };
+    const store = new RedlockStore([node], settings, new ManualRuntime());
+    for (let round = 0; round < 100; round++) await store.renew('x', 'owner', TTL_MS);
+    await settled();
+    collectGarbage();
+    expect(requests.filter((request) => request.deref()).length).toBeLessThan(10);
+    // The store itself must outlive the collection.
+    expect(await store.renew('x', 'owner', TTL_MS)).toBe(true);
   });
 });

@@ -2,6 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { pause } from '../../../../../lib/common/promises.js';
 import { LockManager } from '../../../../../lib/manager/lock-manager.js';
 import type { NodeReply } from '../../../../../lib/stores/redis/node/lock-node.js';
+import { SplitVotes } from '../../../../../lib/stores/redis/quorum/split-votes.js';
 import { RedlockStore } from '../../../../../lib/stores/redis/redlock.store.js';
 import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
 import { watch } from '../../../../support/locks/manual-locks.js';
@@ -76,5 +77,27 @@ describe('An attempt whose fastest nodes disagree', () => {
     const call = watch(new LockManager(store, {}, runtime).acquire('a'));
     await runtime.advance(1000);
     expect(call.outcome).toMatchObject({ error: { name: 'LockBusyError', retryAfterMs: 30_000 } });
+  });
+});
+
+describe('SplitVotes', () => {
+  it('forgets a contender after thousands of others, so that its memory is limited', () => {
+    let nowMs = 0;
+    const start = (onTimeout: () => void, delayMs: number): (() => void) => {
+      nowMs += delayMs;
+      onTimeout();
+      return () => undefined;
+    };
+    const { clock, timers } = new ManualRuntime();
+    const votes = new SplitVotes({ clock: { ...clock, monotonic: () => nowMs }, timers: { ...timers, start } });
+    const waitFor = (contender: string): number => {
+      const sentAt = nowMs;
+      votes.limitWait(contender, sentAt, () => undefined);
+      return nowMs - sentAt;
+    };
+    const firstWaitMs = waitFor('first');
+    for (let index = 0; index < 2000; index++) waitFor(`contender ${index}`);
+    expect(waitFor('first')).toBe(firstWaitMs);
+    expect(waitFor('contender 1990')).toBeGreaterThan(firstWaitMs);
   });
 });
