@@ -302,6 +302,44 @@ describe('FailoverCoordinator and its FailoverLease', () => {
     expect(postgres.reports.at(-1)).toMatchObject({ ttlMs: 2 * TTL_MS, highestToken: far, redis: 'down' });
   });
 
+  it('gets no lease from a report that is answered after it has stopped', async () => {
+    const { coordinator, lease } = await FailoverSetup.start();
+    await Promise.all([coordinator.refresh(), coordinator.stop()]);
+    expect(lease.mayRenewOnRedis).toBe(false);
+  });
+
+  it.each([
+    ['REDIS', 0, true],
+    ['REDIS', LEASE_MS, false],
+    ['DRAINING', 0, false],
+  ] as const)(
+    'lets a lost row continue with Redis only during its lease: in %s after %i ms',
+    async (state, ms, expected) => {
+      const setup = await FailoverSetup.start();
+      await setup.changeTo(state);
+      setup.runtime.pause(ms);
+      await setup.coordinator.refresh();
+      expect(setup.postgres.reports.at(-1)!.hasRedisLease).toBe(expected);
+    },
+  );
+
+  it('does not return to Redis because a new row with an earlier epoch says so', async () => {
+    const setup = await FailoverSetup.start();
+    const { coordinator, postgres, lease } = setup;
+    const newRow = postgres.row;
+    await setup.changeTo('POSTGRES');
+    postgres.row = newRow;
+    await expect(coordinator.refresh()).rejects.toThrow();
+    expect(lease.mayGrantOnRedis(TTL_MS)).toBe(false);
+  });
+
+  it('still notices a change of state after calls have shared a read', async () => {
+    const { coordinator, postgres } = await FailoverSetup.start();
+    await Promise.all([coordinator.refresh(), coordinator.refresh()]);
+    postgres.changeTo('POSTGRES');
+    expect(await coordinator.readState('k')).toBe('POSTGRES');
+  });
+
   it('shares the next read among calls that arrive during a read', async () => {
     const { coordinator, postgres } = await FailoverSetup.start();
     const running = coordinator.refresh();

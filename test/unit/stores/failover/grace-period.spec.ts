@@ -1,4 +1,4 @@
-import { describe, expect, it } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
 import { FailoverLease } from '../../../../lib/stores/failover/failover-lease.js';
 import { GracePeriod } from '../../../../lib/stores/failover/grace-period.js';
 import type { FallbackStore } from '../../../../lib/stores/fallback-store.js';
@@ -28,5 +28,15 @@ describe('The grace period', () => {
     const { lease, period } = setUp(() => Promise.reject(new Error('no answer')));
     await period.update(LONG_MS);
     expect(lease.coveredTtlMs).toBe(USUAL_MS);
+  });
+
+  it('covers a longer ttl again after the registration of a shorter one has failed', async () => {
+    const register = jest.fn(async () => undefined);
+    const { lease, period } = setUp(register);
+    await period.update(LONG_MS);
+    register.mockRejectedValueOnce(new Error('no answer'));
+    await period.update(0);
+    await period.update(LONG_MS);
+    expect(lease.coveredTtlMs).toBe(LONG_MS);
   });
 });

@@ -4,7 +4,7 @@ import { LockManager } from '../../../../lib/manager/lock-manager.js';
 import { FailoverSetup, TTL_MS } from './stand-ins.js';
 
 /** Shuts an instance down whose PostgreSQL takes the key `fast`, and never answers for `slow`. */
-async function shutDownWith(minHolds: Record<string, number>) {
+async function shutDownWith(minHolds: Record<string, number | undefined>) {
   const setup = await FailoverSetup.start();
   const { store, postgres, runtime } = setup;
   for (const [key, ms] of Object.entries(minHolds)) {
@@ -25,6 +25,11 @@ describe('A shutdown with keys under minHold', () => {
     const { signedOff, log, postgres } = await shutDownWith({ fast: 600_000 });
     expect([signedOff, log]).toEqual([['pod'], []]);
     expect(await postgres.inspect('fast')).toMatchObject({ released: true });
+  });
+
+  it('has nothing to hand over for a key that was released without it', async () => {
+    const { signedOff, log } = await shutDownWith({ slow: undefined });
+    expect([signedOff, log]).toEqual([['pod'], []]);
   });
 
   it('signs off in time although one is left, and names it', async () => {

@@ -61,6 +61,21 @@ describe('A `minHold` that only Redis has', () => {
     expect(holds.findOldestGeneration()).toBe(2);
   });
 
+  it('does not stay in memory after its end, although nothing reads it', async () => {
+    const { redis, postgres, failover, runtime } = await setUp();
+    let nowMs = 0;
+    const clock = { ...runtime.clock, monotonic: () => nowMs };
+    const holds = new MinHolds(redis, postgres, failover.lease, {
+      clock,
+      timers: runtime.timers,
+      random: runtime.random,
+    });
+    for (; nowMs < 5000; nowMs++) holds.keptOnRedis(`key ${nowMs}`, 1, 1);
+    // At the first moment none has ended, so the result has all that are still in memory.
+    nowMs = 0;
+    expect(holds.findUncopied().size).toBeLessThan(2000);
+  });
+
   it('is copied as outdated only if it is from an earlier generation, and at most 500 at a time', async () => {
     const { holds } = await setUp();
     holds.keptOnRedis('current', HOUR_MS, 2);
@@ -92,6 +107,21 @@ describe('A `minHold` that only PostgreSQL has', () => {
     expect(holds.mayRedisLack('forced')).toBe(false);
   });
 
+  it('is copied to Redis on the return to it, because instances of earlier releases ask only Redis', async () => {
+    const { failover, redis, postgres, runtime } = await setUp(['a']);
+    postgres.row = { ...postgres.row, instances: { all: 1, down: 0, up: 1 } };
+    await failover.changeTo('BOTH');
+    await runtime.advance(0);
+    expect(await redis.inspect('a')).toMatchObject({ released: true, remainingMs: HOUR_MS });
+  });
+
+  it("leaves no grant on Redis while it can't be read", async () => {
+    const { failover, redis, postgres } = await setUp(['a']);
+    postgres.inspect = () => Promise.reject(new Error('PostgreSQL is down'));
+    await expect(failover.store.acquire('a', 'owner', 1000)).rejects.toThrow('PostgreSQL is down');
+    expect(await redis.inspect('a')).toEqual({ locked: false });
+  });
+
   it('is not copied to Redis after a change of the failover state', async () => {
     const { holds, redis, failover } = await setUp(['a']);
     await holds.load([]);
@@ -109,5 +139,28 @@ describe('A `minHold` that only PostgreSQL has', () => {
     expect(await redis.renew('free', 'owner', 1000)).toBe(true);
     redis.down = true;
     expect(await holds.restoreOnRedis('b', 'owner')).toBe(HOUR_MS);
+  });
+});
+
+describe('A `minHold` that both stores have, each with another owner', () => {
+  async function keptOnBoth() {
+    const { failover, redis, postgres } = await setUp(['a']);
+    await redis.acquire('a', 'holder', 1000);
+    await redis.release('a', 'holder', HOUR_MS);
+    const findTaken = async (): Promise<boolean[]> => [
+      (await redis.inspect('a')).locked,
+      (await postgres.inspect('a')).locked,
+    ];
+    return { store: failover.store, findTaken };
+  }
+
+  it.each([
+    ['holder', true],
+    ['earlier', true],
+    ['someone else', false],
+  ])('ends on both or on none after a forced release for the owner "%s"', async (owner, isReleased) => {
+    const { store, findTaken } = await keptOnBoth();
+    expect(await store.forceRelease!('a', owner)).toBe(isReleased);
+    expect(await findTaken()).toEqual([!isReleased, !isReleased]);
   });
 });

@@ -66,6 +66,24 @@ describe('RedisComparison', () => {
     expect(log).toEqual([]);
   });
 
+  it('forgets what it knew about an instance after thousands of others, so that its memory is limited', async () => {
+    const compare = (peer: string): Promise<void> =>
+      comparison.compare({ leaseMs, instances: { all: 2, down: 0, up: 2, peer } } as FailoverRecord);
+    tokens.set(probeKey('confirmed'), 1);
+    await look('confirmed', 'suspect');
+    tokens.clear();
+    for (let pod = 0; pod < 2000; pod++) {
+      tokens.set(probeKey(`ours/${pod}`), 1);
+      await compare(`ours/${pod}`);
+      await compare(`gone/${pod}`);
+    }
+    await runtime.advance(10 * leaseMs);
+    await look('suspect');
+    expect(log).toEqual([]);
+    for (let round = 0; round < 20; round++) await look('confirmed');
+    expect(log).toEqual([expect.stringContaining('(confirmed)')]);
+  });
+
   it('compares nothing while our Redis does not work', async () => {
     health.state = 'unsure';
     for (let round = 0; round < 20; round++) await look('theirs/1');

@@ -49,6 +49,29 @@ describe('RedisHealth', () => {
     expect(health.downReason).toContain('in quarantine');
   });
 
+  it('notices the failure of a Redis that sends requests in batches', async () => {
+    const runtime = new ManualRuntime();
+    const redis = Object.assign(new PrimaryStandIn(runtime), { batch: <T>(send: () => T): T => send() });
+    const health = new RedisHealth(redis, toFailoverSettings(), 'pod-1', runtime);
+    await health.probe();
+    redis.down = true;
+    await health.probe();
+    expect(health.isFailing).toBe(true);
+  });
+
+  it.each([
+    ['down', true],
+    ['up', false],
+  ] as const)(
+    'follows the health check (%s) if grants need replicas, which another shard may lack',
+    async (status, isFailing) => {
+      const { health, store } = probing();
+      Object.assign(store, { waitsForReplicas: true, checkHealth: async () => ({ status, nodes: [] }) });
+      await health.probe();
+      expect(health.isFailing).toBe(isFailing);
+    },
+  );
+
   it('leaves no lock of its own behind', async () => {
     const { health, store } = probing();
     await health.probe();
