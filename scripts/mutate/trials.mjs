@@ -7,36 +7,37 @@ import { TestProcess } from './test-process.mjs';
 export class Trials {
   /** @type {TestProcess | undefined} */
   #process;
-  /** @type {Set<SurveyedTest>} They fail without a bug when they run alone or twice. */
+  /** @type {SurveyedTest | undefined} */
+  #lastTest;
+  /** @type {Set<SurveyedTest>} They fail without a bug when they run alone. */
   #unusable = new Set();
-  /** @type {Set<SurveyedTest>} After a failure of these, their file had to be loaded again. */
+  /** @type {Set<SurveyedTest>} They leave state behind, so their file is loaded again before each repetition. */
   fragile = new Set();
 
   /**
    * @param {SurveyedTest} test
    * @param {string[]} ids
-   * @returns {Promise<Run | undefined>} nothing if the test is unusable. Only a single bug's failure is confirmed.
+   * @returns {Promise<Run | undefined>} nothing if the test is unusable. Only a single bug's failure is repeated.
    */
   async run(test, ids) {
     if (this.#unusable.has(test)) return undefined;
     const first = await this.#runOnce(test, ids);
     if (first.outcome === 'passed') return first;
 
-    if (!(await this.#passesWithoutBug(test))) {
-      this.fragile.add(test);
-      await this.unload();
-      if (!(await this.#passesWithoutBug(test)) || !(await this.#passesWithoutBug(test))) {
-        await this.unload();
-        this.#unusable.add(test);
-        console.warn(`Left out, because it fails alone or twice: ${test.file}: ${test.title}`);
-        return undefined;
-      }
+    if (await this.#passesWithoutBug(test)) {
+      if (ids.length > 1) return first;
+      const second = await this.#runOnce(test, ids);
+      if (this.fragile.has(test) || !(await this.#passesWithoutBug(test))) await this.unload();
+      return second;
     }
-    if (ids.length > 1) return first;
-
-    const second = await this.#runOnce(test, ids);
-    if (this.fragile.has(test) || !(await this.#passesWithoutBug(test))) await this.unload();
-    return second;
+    if (!this.fragile.has(test)) {
+      this.fragile.add(test);
+      return this.run(test, ids);
+    }
+    await this.unload();
+    this.#unusable.add(test);
+    console.warn(`Left out, because it fails alone: ${test.file}: ${test.title}`);
+    return undefined;
   }
 
   /** Call it before the tests of another file. */
@@ -59,7 +60,9 @@ export class Trials {
    * @param {SurveyedTest} test
    * @param {string[]} ids
    */
-  #runOnce(test, ids) {
+  async #runOnce(test, ids) {
+    if (test === this.#lastTest && this.fragile.has(test)) await this.unload();
+    this.#lastTest = test;
     this.#process ??= new TestProcess();
     return this.#process.run(test, ids);
   }
