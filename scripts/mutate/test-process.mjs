@@ -29,11 +29,11 @@ export class TestProcess {
   /**
    * @param {SurveyedTest} test
    * @param {string[]} ids the bugs to switch on
+   * @param {number} limitMs for the test, and for each of its hooks
    * @returns {Promise<Run>}
    */
-  async run({ file, index, ms }, ids) {
+  async run({ file, index }, ids, limitMs) {
     if (!this.#isLoaded) await this.#load(file);
-    const limitMs = 500 + 4 * ms;
     this.#send({ index, ids, limitMs });
     await this.#expect('started', SETUP_LIMIT_MS);
     // Jest's own limit can't end an endless loop.

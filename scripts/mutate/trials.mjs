@@ -3,6 +3,9 @@ import { TestProcess } from './test-process.mjs';
 /** @typedef {import('./survey.mjs').SurveyedTest} SurveyedTest */
 /** @typedef {import('./test-process.mjs').Run} Run */
 
+/** A bug can make a test slower without failing it, so the repetition of a failure gets more time. */
+const PATIENCE_MS = 5000;
+
 /** Runs tests with bugs, and tells their failures from those of a busy machine or an earlier bug. */
 export class Trials {
   /** @type {TestProcess | undefined} */
@@ -26,7 +29,7 @@ export class Trials {
 
     if (await this.#passesWithoutBug(test)) {
       if (ids.length > 1) return first;
-      const second = await this.#runOnce(test, ids);
+      const second = await this.#runOnce(test, ids, PATIENCE_MS);
       if (this.fragile.has(test) || !(await this.#passesWithoutBug(test))) await this.unload();
       return second;
     }
@@ -60,10 +63,10 @@ export class Trials {
    * @param {SurveyedTest} test
    * @param {string[]} ids
    */
-  async #runOnce(test, ids) {
+  async #runOnce(test, ids, extraMs = 0) {
     if (test === this.#lastTest && this.fragile.has(test)) await this.unload();
     this.#lastTest = test;
     this.#process ??= new TestProcess();
-    return this.#process.run(test, ids);
+    return this.#process.run(test, ids, 500 + 4 * test.ms + extraMs);
   }
 }
