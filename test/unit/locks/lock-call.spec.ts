@@ -1,6 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockBusyError, LockOptionsError, LockReentryError, LockUnavailableError } from '../../../lib/common/errors.js';
 import { pause } from '../../../lib/common/promises.js';
+import { runWithLock, type Preparation } from '../../../lib/locks/lock-call.js';
 import { LockManager } from '../../../lib/manager/lock-manager.js';
 import { MemoryStore } from '../../../lib/stores/memory.store.js';
 import { manualLocks, steal, watch, withMethods } from '../../support/locks/manual-locks.js';
@@ -77,6 +78,23 @@ describe('A call inside of a lock', () => {
     proceed();
     await expect(later).rejects.toThrow(LockBusyError);
   });
+
+  it('does not join another holder of a re-entered lock after it has released its own handle', async () => {
+    const { locks, runtime } = manualLocks();
+    let detached!: { readonly outcome: unknown };
+    await locks.withLock('k', async () => {
+      await locks.acquire('k', { reentrant: true });
+      detached = watch(
+        locks.withLock('k', { reentrant: true }, async (inner) => {
+          await pause(runtime, 1000);
+          await inner.release();
+          return locks.acquire('k', { reentrant: true });
+        }),
+      );
+    });
+    await runtime.advance(1000);
+    expect(detached.outcome).toEqual({ error: expect.any(LockBusyError) });
+  });
 });
 
 describe('The mark of `once`', () => {
@@ -86,6 +104,14 @@ describe('The mark of `once`', () => {
     await steal(memory, 'k');
     await expect(lock.complete()).rejects.toMatchObject({ name: 'LockLostError', reason: 'taken' });
     expect([lock.held, lock.signal.aborted, await locks.isDone('k', 'work')]).toEqual([false, true, false]);
+  });
+
+  it('for several keys is refused after a loss, also if the same work is done for the first key', async () => {
+    const { locks, memory } = manualLocks();
+    await locks.withLock('a', { once: 'work' }, () => undefined);
+    const lock = await locks.acquire(['a', 'b'], { once: 'work' });
+    await steal(memory, 'a');
+    await expect(lock.complete()).rejects.toMatchObject({ name: 'LockLostError', reason: 'taken' });
   });
 
   it('is not tried again after an error that will not pass', async () => {
@@ -118,6 +144,20 @@ describe('The mark of `once`', () => {
     const call = watch(locks.withLock('k', { once: 'work' }, () => 'result'));
     await runtime.advance(60_000);
     expect([call.outcome, await locks.isDone('k', 'work')]).toEqual([{ value: 'result' }, true]);
+  });
+
+  it('for several keys does not count for other keys if the store has never confirmed it', async () => {
+    const { locks, runtime } = manualLocks((memory) =>
+      withMethods(memory, {
+        markDone: async (...args) => {
+          await memory.markDone(...args);
+          throw new Error('no replica has answered');
+        },
+      }),
+    );
+    watch(locks.withLock(['a', 'b'], { once: 'work' }, () => undefined));
+    await runtime.advance(60_000);
+    expect([await locks.isDone(['a', 'b'], 'work'), await locks.isDone(['a', 'c'], 'work')]).toEqual([true, false]);
   });
 
   it('for one key does not count for several keys on a node that has missed its first part', async () => {
@@ -207,6 +247,48 @@ describe('A call', () => {
     await locks.withLock('k', { mode: 'shared' }, () => undefined);
     await locks.withLock('k', {}, () => undefined);
     await expect(locks.acquire('k')).rejects.toThrow(LockBusyError);
+  });
+});
+
+describe('A call that stores its start before its work begins', () => {
+  /** Storing takes a second. Other instances skip a run whose start is stored. */
+  function startRun({ locks, runtime }: ReturnType<typeof manualLocks>) {
+    const steps: string[] = [];
+    const preparation: Preparation = {
+      prepare: () => {
+        steps.push('stores');
+        return pause(runtime, 1000);
+      },
+      undo: () => undefined,
+      mayRepeat: () => false,
+    };
+    const { context } = locks;
+    const call = watch(runWithLock(context, ['k'], context.defaults, () => void steps.push('works'), preparation));
+    return { steps, call };
+  }
+
+  it('does its work if a shutdown begins meanwhile', async () => {
+    const manual = manualLocks();
+    const { steps, call } = startRun(manual);
+    await manual.runtime.advance(0);
+    void manual.locks.shutdown(10_000);
+    await manual.runtime.advance(1000);
+    expect([steps, call.outcome]).toEqual([['stores', 'works'], { value: undefined }]);
+  });
+
+  it('stores nothing if a shutdown has refused it before the grant', async () => {
+    const manual = manualLocks();
+    const { steps, call } = startRun(manual);
+    void manual.locks.shutdown(10_000);
+    await manual.runtime.advance(1000);
+    expect([steps, call.outcome]).toMatchObject([[], { error: { code: 'LOCK_SHUTDOWN' } }]);
+  });
+
+  it('stores nothing under a lock that is lost already', async () => {
+    const manual = manualLocks((memory) => withMethods(memory, { sessionRemainingMs: () => 0 }));
+    const { steps, call } = startRun(manual);
+    await manual.runtime.advance(1000);
+    expect([steps, call.outcome]).toMatchObject([[], { error: { code: 'LOCK_UNAVAILABLE' } }]);
   });
 });
 

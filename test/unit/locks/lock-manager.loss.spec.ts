@@ -1,6 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
+import type { HeldLock } from '../../../lib/locks/holding/held-lock.js';
 import type { LockStore } from '../../../lib/stores/lock-store.js';
-import { manualLocks, watch, withMethods } from '../../support/locks/manual-locks.js';
+import { manualLocks, steal, watch, withMethods } from '../../support/locks/manual-locks.js';
 
 /** A store that knows by itself when a lock is gone. `lose` plays that moment. */
 function selfAware() {
@@ -118,4 +119,17 @@ describe('A lock that is lost before its caller has it', () => {
     expect(calls).toEqual(['leads']);
     expect(election.isLeader).toBe(true);
   });
+});
+
+it('The code around work that hangs learns of the loss of its lock, so that a job can be repeated', async () => {
+  const { locks, memory, runtime } = manualLocks();
+  const losses: unknown[] = [];
+  void locks.withLock('a', (lock) => {
+    (lock as HeldLock).watchLoss(() => losses.push(lock.loss?.reason));
+    return new Promise(() => undefined);
+  });
+  await runtime.advance(0);
+  await steal(memory, 'a');
+  await runtime.advance(60_000);
+  expect(losses).toEqual(['taken']);
 });

@@ -49,6 +49,13 @@ describe('LockManager with the option once', () => {
     expect(await locks.withLock('migrate', ONCE, work)).toBe('result');
   });
 
+  it('does not take work for done that fails with the LockDoneError of another call', async () => {
+    const { locks } = manualLocks();
+    await locks.withLock('copy', ONCE, () => undefined);
+    const call = locks.withLock('migrate', ONCE, () => locks.acquire('copy', ONCE));
+    await expect(call).rejects.toMatchObject({ constructor: LockDoneError, key: 'copy' });
+  });
+
   it('runs work again whose lock was acquired and released without complete()', async () => {
     const { locks } = manualLocks();
     await (await locks.acquire('migrate', ONCE)).release();
@@ -176,6 +183,12 @@ describe('The option once, together with', () => {
     expect(ran.join(' ')).toBe(expected);
     expect([await locks.isDone(['b', 'a'], 'users'), await locks.isDone(['a', 'd'], 'users')]).toEqual([true, false]);
     expect(await memory.inspect('a')).toHaveProperty('lastDone', expect.stringMatching(/^users/));
+  });
+
+  it('several keys is found by `isDone` under its first key, unless that is in an array', async () => {
+    const { locks } = manualLocks();
+    await locks.withLock(['b', 'a'], ONCE, () => undefined);
+    expect([await locks.isDone('a', 'users'), await locks.isDone(['a'], 'users')]).toEqual([true, false]);
   });
 
   it('several keys reads and writes the mark of earlier releases', async () => {

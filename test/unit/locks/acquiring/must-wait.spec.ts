@@ -50,6 +50,13 @@ describe('A call must wait', () => {
     expect([attempts, [...waiting]]).toEqual([splitVotes + 1, expected]);
   });
 
+  it('for a slot only if all slots are taken', async () => {
+    const { runtime, waiting, ask } = setUp();
+    for (const name of ['first', 'second', 'third', 'fourth']) ask(name, { slots: 2 });
+    await runtime.advance(1);
+    expect([...waiting]).toEqual(['third', 'fourth']);
+  });
+
   it('if the store grants its key, but cannot tell whether its work is done', async () => {
     const { runtime, store, waiting, ask } = setUp();
     store.fail('isDone', 'reject');

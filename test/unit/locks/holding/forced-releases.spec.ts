@@ -48,6 +48,16 @@ describe('The holder of a lock that another process has released by force', () =
     expect(reads()).toBe(1);
   });
 
+  it('logs each release once, also after an earlier loss', async () => {
+    const { releases, log, lock } = setUp();
+    for (const lost of [lock('a'), lock('b')]) {
+      await releases.record(lost.owner, 'alice');
+      releases.explainLoss(lost);
+      await settled();
+    }
+    expect(log).toEqual([expect.stringContaining('"a"'), expect.stringContaining('"b"')]);
+  });
+
   it('ignores entries of the shared log that no release has written', async () => {
     const { releases, log, lock } = setUp((store) =>
       withMethods(store, {

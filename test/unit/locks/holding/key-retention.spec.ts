@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { manualLocks, steal } from '../../../support/locks/manual-locks.js';
 
 /** Returns a lock that the first step of a shutdown has ended after 1 s. Its key is renewed after 11 s, 21 s and so on. */
-async function outlastShutdown(options: { autoRenew?: boolean; maxHold?: number } = {}) {
+async function outlastShutdown(options: { autoRenew?: boolean; maxHold?: number; minHold?: number } = {}) {
   const setUp = manualLocks();
   const lock = await setUp.locks.acquire('export', { ttl: 30, ...options });
   void setUp.locks.context.shutdown.begin(1000);
@@ -54,6 +54,24 @@ describe('The key of work that outlasts the shutdown timeout', () => {
     await lock.release();
     await runtime.advance(60_000);
     expect([await isTaken(), store.calls.renew]).toEqual([false, 0]);
+  });
+
+  it('is free after the release despite `minHold`, so that another instance can repeat the work', async () => {
+    const { lock, isTaken } = await outlastShutdown({ minHold: 60 });
+    await lock.release();
+    expect(await isTaken()).toBe(false);
+  });
+
+  it('is free when work with `once` releases it, although that work never returns', async () => {
+    const { runtime, locks } = manualLocks();
+    void locks.withLock('export', { once: 'March' }, (lock) => {
+      lock.signal.addEventListener('abort', () => void lock.release());
+      return new Promise(() => undefined);
+    });
+    await runtime.advance(0);
+    void locks.context.shutdown.begin(1000);
+    await runtime.advance(1000);
+    expect([await locks.isLocked('export'), await locks.isDone('export', 'March')]).toEqual([false, false]);
   });
 
   it('is not renewed again if the release overtakes a renewal', async () => {

@@ -69,6 +69,35 @@ describe('Work whose lease is stale', () => {
     expect([calls.outcome, warnings]).toEqual([{ value: Array(8).fill(undefined) }, []]);
   });
 
+  it('lets the overdue renewal of running work reach the store before it computes', async () => {
+    // Like a real client, this store sends nothing while the code that has made the request still runs.
+    const { locks, runtime } = setUp((memory) =>
+      withMethods(memory, { renew: (...args) => Promise.resolve().then(() => memory.renew(...args)) }),
+    );
+    const running = await locks.acquire('running');
+    void locks.withLock('a', { ttl: '1h' }, () => runtime.pause(20_000));
+    watch(locks.withLock('b', { ttl: '1m' }, () => runtime.pause(15_000)));
+    await runtime.advance(0);
+    expect([running.held, await locks.isLocked('running')]).toEqual([true, true]);
+  });
+
+  it('renews running work before it computes, also if that has become due during its own renewal', async () => {
+    const { locks, runtime } = setUp((memory) =>
+      withMethods(memory, {
+        renew: async (key, ...args) => {
+          const isHeld = await memory.renew(key, ...args);
+          if (key === 'b' && runtime.clock.monotonic() === 20_000) runtime.pause(10_000);
+          return isHeld;
+        },
+      }),
+    );
+    const running = await locks.acquire('running', { ttl: '75s' });
+    void locks.withLock('a', { ttl: '1h' }, () => runtime.pause(20_000));
+    watch(locks.withLock('b', { ttl: '1m' }, () => runtime.pause(46_000)));
+    await runtime.advance(0);
+    expect([running.held, await locks.isLocked('running')]).toEqual([true, true]);
+  });
+
   it('has the events of an ordinary call', async () => {
     const { runtime, events, leases, callBehindBlock } = setUp();
     callBehindBlock(25_000);

@@ -1,4 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
 import { Watchdog, type TimerBucket, type Watchable } from '../../../../lib/locks/holding/watchdog.js';
 import { ManualRuntime } from '../../../../lib/testing/manual-runtime.js';
 
@@ -45,23 +47,27 @@ describe('Watchdog', () => {
     expect(watched.served).toEqual([100, 200, 300]);
   });
 
-  it('follows within a second when the wall clock jumps ahead', async () => {
-    const { runtime, watchdog } = setUp();
-    let served = 0;
-    const endsAt = runtime.clock.wall() + 60_000;
-    const watched: Watchable = {
-      dueAt: ({ monotonic, wall }) => (served > 0 ? Number.POSITIVE_INFINITY : monotonic + endsAt - wall),
-      toleranceMs: () => 0,
-      onDue: () => void served++,
-      timerBucket: undefined,
-      timerBucketIndex: 0,
-    };
-    watchdog.watch(watched);
-    await runtime.advance(2500);
-    runtime.skewWall(57_400);
-    await runtime.advance(600);
-    expect(served).toBe(1);
-  });
+  it.each([0, 3_600_000])(
+    'follows within a second when the wall clock jumps ahead, after it was set back by %d ms',
+    async (backMs) => {
+      const { runtime, watchdog } = setUp();
+      runtime.skewWall(-backMs);
+      let served = 0;
+      const endsAt = runtime.clock.wall() + 60_000;
+      const watched: Watchable = {
+        dueAt: ({ monotonic, wall }) => (served > 0 ? Number.POSITIVE_INFINITY : monotonic + endsAt - wall),
+        toleranceMs: () => 0,
+        onDue: () => void served++,
+        timerBucket: undefined,
+        timerBucketIndex: 0,
+      };
+      watchdog.watch(watched);
+      await runtime.advance(2500);
+      runtime.skewWall(57_400);
+      await runtime.advance(600);
+      expect(served).toBe(1);
+    },
+  );
 
   it('has one timer, and none if it watches nothing', async () => {
     const { runtime, watchdog } = setUp();
@@ -119,6 +125,26 @@ describe('Watchdog', () => {
     expect(runtime.pendingTimers).toBe(0);
     await runtime.advance(1000);
     expect(watched.served).toEqual([]);
+  });
+
+  it.each([
+    ['has become due earlier', 2000, 500, 0],
+    ['has become due later', 100, 5000, 0],
+    ['has seen the wall clock jump', 2000, 2000, 60_000],
+  ])('continues with the others after it stops watching something that %s', async (_, firstDueAt, dueAt, jumpMs) => {
+    const { runtime, watchdog } = setUp();
+    const leaving = new Periodic(runtime, firstDueAt);
+    const staying = new Periodic(runtime, 2000);
+    watchdog.watch(leaving);
+    watchdog.watch(staying);
+    watchdog.watch(new Periodic(runtime, 100));
+    leaving.at = dueAt;
+    watchdog.reschedule(leaving);
+    runtime.skewWall(jumpMs);
+    await runtime.advance(100);
+    watchdog.unwatch(leaving);
+    await runtime.advance(6000);
+    expect([leaving.served, staying.served]).toEqual([[], [2000, 4000, 6000]]);
   });
 
   it('sets no timer for what is never due', () => {
@@ -204,6 +230,19 @@ describe('Watchdog', () => {
     expect(urgent.served).toEqual([100]);
   });
 
+  it.each([50, 100, 200])(
+    'does not delay what must be on time at %d ms because of a batch that is overdue too',
+    async (dueAt) => {
+      const { runtime, watchdog } = setUp();
+      const urgent = new Periodic(runtime, dueAt);
+      watchdog.watch(urgent);
+      for (let made = 0; made < 1000; made++) watchdog.watch(new Periodic(runtime, 100, 10));
+      runtime.pause(200);
+      await runtime.advance(0);
+      expect(urgent.served).toEqual([200]);
+    },
+  );
+
   it('handles everything, also what was postponed', async () => {
     const { runtime, watchdog } = setUp();
     const putOff = new Periodic(runtime, 100, 10);
@@ -229,6 +268,25 @@ describe('Watchdog', () => {
     await runtime.advance(2000);
     expect(runtime.pendingTimers).toBe(1);
     expect(staying.served).toEqual([]);
+  });
+
+  it('does not grow with short locks that end before its timer ever fires', async () => {
+    const { runtime, watchdog } = setUp();
+    const buckets = Array.from({ length: 5000 }, () => {
+      const passing = new Periodic(runtime, 10_000);
+      watchdog.watch(passing);
+      const bucket = new WeakRef(passing.timerBucket!);
+      watchdog.unwatch(passing);
+      runtime.pause(1000);
+      return bucket;
+    });
+    // A WeakRef keeps its target until the present task has ended.
+    await runtime.advance(0);
+    setFlagsFromString('--expose-gc');
+    runInNewContext('gc()');
+    expect(buckets.filter((bucket) => bucket.deref()).length).toBeLessThan(2500);
+    // This use keeps the watchdog itself from being collected.
+    expect(watchdog.blockedMs).toBe(0);
   });
 
   it('does not call what an earlier call of the same round has unwatched', async () => {

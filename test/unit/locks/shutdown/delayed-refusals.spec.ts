@@ -24,3 +24,14 @@ it('A shutdown does not wait for a waiting call whose refusal it delays', async 
   await runtime.advance(0);
   expect([shutdown.outcome, waiting.outcome]).toEqual([{ value: undefined }, 'pending']);
 });
+
+it.each([{}, { once: 'March' }])(
+  'A shutdown can keep a refusal from a consumer while a callback with %j runs, but not while a lock from `acquire` is held',
+  async (options) => {
+    const { locks } = manualLocks();
+    const { shutdown } = locks.context;
+    expect(await locks.withLock('key', options, () => shutdown.hasUnknownHolder)).toBe(false);
+    await locks.acquire('other key', options);
+    expect(shutdown.hasUnknownHolder).toBe(true);
+  },
+);
