@@ -105,6 +105,24 @@ describe('The gate for the statements of the work', () => {
     expect([callback.mock.calls, gate.failure?.reason]).toEqual([[[deadlock]], 'rolled-back']);
   });
 
+  it('goes on after a statement of MySQL that has called back', async () => {
+    const [gate, callback] = [new StatementGate('mysql'), jest.fn()];
+    for (const sql of ['first', 'second']) gate.asynchronous(([, answer]) => answer(null, sql), [sql, callback]);
+    await new Promise((resolve) => setImmediate(resolve));
+    expect(callback.mock.calls).toEqual([
+      [null, 'first'],
+      [null, 'second'],
+    ]);
+  });
+
+  it('calls back for a statement that it refuses, so that the work can end', async () => {
+    const [gate, send, callback] = [new StatementGate('mysql'), jest.fn(), jest.fn()];
+    gate.asynchronous(send, ['COMMIT', callback]);
+    await new Promise((resolve) => setImmediate(resolve));
+    expect(send).not.toHaveBeenCalled();
+    expect(String(callback.mock.lastCall)).toContain(ONLY_THE_GUARD_MAY_END);
+  });
+
   it('closes only after the statements that MySQL has queued', async () => {
     const [gate, answered] = [new StatementGate('mysql'), jest.fn()];
     void gate.send('first', () => new Promise((resolve) => setImmediate(resolve)).then(answered));

@@ -4,6 +4,7 @@ import { setImmediate } from 'node:timers/promises';
 import { fencedTransaction, LockManager, MemoryStore, type FencedTransactionOptions } from 'nestjs-fenced-lock';
 import { mockedLibrary, registerMock } from '../../../lib/fencing/libraries/mock.js';
 import type { Database, Guard } from '../../../lib/fencing/transactions/database.js';
+import { StatementGate } from '../../../lib/fencing/transactions/statement-gate.js';
 import { PHRASES } from '../../support/phrases.js';
 import { deferred } from '../../integration/nest/deferred.js';
 
@@ -137,6 +138,22 @@ describe('A guarded transaction', () => {
     expect(log).toEqual(['begin', 'joined', 'rollback']);
   });
 
+  it('on MongoDB ends the session for the work, so that the driver refuses its late writes', async () => {
+    const session = { hasEnded: false, inTransaction: () => true };
+    const collection = { findOneAndUpdate: async () => ({ value: { token: 1 } }), deleteOne: async () => undefined };
+    const connection = {
+      collection: () => collection,
+      startSession: () => session,
+      transaction: (run: (session: object) => unknown) => run(session),
+    };
+    let tx!: typeof session;
+    const hasEndedInWork = await guarded(connection, (given) => {
+      tx = given as typeof session;
+      return tx.hasEnded;
+    });
+    expect([hasEndedInWork, tx.hasEnded, session.hasEnded]).toEqual([false, true, false]);
+  });
+
   it('tells the guard which code belongs to the work', async () => {
     const closed = deferred<() => boolean>();
     const close = async (isWork: () => boolean): Promise<void> => {
@@ -196,6 +213,13 @@ describe('A nested call', () => {
     expect(await guarded(db, () => guarded(db, (each) => each, { ...SEPARATE, resource: 'b' }))).toBe(tx);
   });
 
+  it('with its own transaction uses no fork of another object, which would lack its loaded entities', async () => {
+    const [pool, tx] = [{}, {}];
+    const other = createDb({ pool, fork: () => toDatabase({}) }, { tx });
+    const nested = () => guarded(other, (each) => each, { ...SEPARATE, resource: 'b' });
+    expect(await guarded(createDb({ pool }), nested)).toBe(tx);
+  });
+
   it.each([
     ['the only connection', { exclusive: {} }, 'b'],
     ['its key', {}, 'a'],
@@ -218,6 +242,35 @@ describe('A nested call', () => {
     await jest.advanceTimersByTimeAsync(5000);
     connection.resolve();
     expect(await nested).toBe('done');
+  });
+
+  it('with its own transaction does not fail while its work runs, however long that takes', async () => {
+    jest.useFakeTimers();
+    using _warning = jest.spyOn(process, 'emitWarning').mockReturnValue();
+    const [db, result] = [createDb(), deferred<string>()];
+    const call = guarded(db, () => guarded(db, () => result.promise, { ...SEPARATE, resource: 'b' })).catch(String);
+    await jest.advanceTimersByTimeAsync(60_000);
+    result.resolve('done');
+    expect(await call).toBe('done');
+  });
+
+  it('with its own transaction lets the library roll back a connection that comes too late', async () => {
+    jest.useFakeTimers();
+    const [connection, gate] = [deferred(), new StatementGate('postgres')];
+    const query = gate.shared(gate.asynchronous);
+    const guard = createGuard({ close: (isWork) => gate.close(isWork) });
+    const rollBack = () => query(([sql]) => log.push(`late ${sql}`), ['ROLLBACK']);
+    const late: Database = {
+      handle: {},
+      transaction: (run) => connection.promise.then(() => run(guard).catch(rollBack)),
+    };
+    const db = createDb({ fork: () => late });
+    const call = guarded(db, () => guarded(db, () => log.push('work'), { ...SEPARATE, resource: 'b' })).catch(String);
+    await jest.advanceTimersByTimeAsync(5000);
+    await call;
+    connection.resolve();
+    await jest.advanceTimersByTimeAsync(0);
+    expect(log).toEqual(['begin', 'rollback', 'late ROLLBACK']);
   });
 
   it('has its own transaction with a lock that another request has entered again', async () => {
