@@ -92,6 +92,22 @@ describe.each([undefined, at(2)])('retryJob(name, %j) for a latest time that has
   });
 });
 
+it('A retry of the latest time still starts after an earlier time has been resolved', async () => {
+  fails = true;
+  const first = await deploy();
+  await pass(15_000);
+  await first.stop();
+  jest.setSystemTime(Number(at(1)) - 10_000);
+  await deploy();
+  await pass(15_000);
+  await world.operator.pauseJob(NAME);
+  await world.operator.retryJob(NAME);
+  expect(await world.operator.resolveJob(NAME, at(0))).toBe(true);
+  await world.operator.resumeJob(NAME);
+  await pass(120_000);
+  expect(started).toEqual([0, 1, 1]);
+});
+
 describe('A retry of the latest time that is resolved after the next time', () => {
   it.each([false, true])('is not repeated with `ifIncomplete` (downtime: %s)', async (hasDowntime) => {
     fails = true;

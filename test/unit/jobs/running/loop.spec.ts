@@ -1,6 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { Cron, Interval } from '@nestjs/schedule';
 import { LockManager, WithLock } from 'nestjs-fenced-lock';
+import { FaultyStore } from 'nestjs-fenced-lock/testing';
 import { NAME, setUpInvoices, type Call, type LoopOptions } from '../invoice-loop.js';
 import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../../support/locks/job-application.js';
 import { DAILY } from '../record-fixtures.js';
@@ -118,6 +119,21 @@ describe('The outcome of a loop', () => {
     expect((await status()).incomplete?.result).toBe(result);
   });
 
+  it('is unknown, and not missed, before a loop that gets its locks while the history fails', async () => {
+    const settings = { schedule: '* * * * *' };
+    const first = await startLoop(billOne, settings);
+    await pass(12_000);
+    await first.stop();
+    await pass(90_000);
+    const failing = new FaultyStore(world.memory);
+    for (const method of ['readLogs', 'appendToLog'] as const) failing.fail(method, 'reject');
+    await startLoop(billOne, { ...settings, store: failing });
+    await pass(45_000);
+    failing.heal();
+    await pass(70_000);
+    expect((await status()).notDone).toMatchObject([{ first: new Date(Number(DUE) + 60_000), result: 'unknown' }]);
+  });
+
   it('is not reported for an interval whose work of `once` is done elsewhere', async () => {
     const Invoices = jobClass(NAME, [WithLock('{0}', { oncePerTick: true, once: 'january' })], () => undefined);
     const Tasks = jobClass('Tasks.tick', [Interval(5000)], () => app.get(Invoices).bill('a'));
@@ -129,6 +145,25 @@ describe('The outcome of a loop', () => {
 });
 
 describe('A paused loop', () => {
+  it.each([
+    ['makes no call if it has begun in an outage that has hidden the pause', true, ['a']],
+    ['makes its calls after such an outage if it has been resumed in time', false, ['a', 'b']],
+  ])('%s', async (_, staysPaused, expected) => {
+    async function billAfterOutage(bill: Call) {
+      await sleep(25_000);
+      store.heal();
+      await bill('b');
+    }
+    const loop = (bill: Call) => (started.length === 0 ? bill('a') : billAfterOutage(bill));
+    const { store } = await startLoop(loop, { schedule: '0,5 0 3 1 * *' });
+    await pass(14_000);
+    store.fail('readLogs', 'reject');
+    await world.operator.pauseJob(NAME);
+    if (!staysPaused) await world.operator.resumeJob(NAME);
+    await pass(30_000);
+    expect(started).toEqual(expected);
+  });
+
   it('makes no further call and does not fail when it learns of the pause after an outage', async () => {
     const loop = (bill: Call) => (started.length === 0 ? bill('a') : sleep(20_000).then(() => bill('b').then(fail)));
     const { app, store } = await startLoop(loop, { schedule: '0,5 0 3 1 * *' });

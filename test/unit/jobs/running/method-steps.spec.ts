@@ -106,6 +106,13 @@ describe('The start of a run', () => {
     expect([starts, (await incomplete())?.result]).toEqual([[], 'missed']);
   });
 
+  it('is not skipped for a holder that has its key only for a moment, as to check a mark', async () => {
+    await start();
+    holdKey(10_001);
+    await pass(12_000);
+    expect(starts).toEqual([DUE]);
+  });
+
   it('is given up when `wait` is over', async () => {
     await start({ wait: 2 });
     holdKey(13_000);
