@@ -131,11 +131,12 @@ export class Watchdog {
   /** Moves to `#due` everything that must be on time, and one batch of what may be early or late. */
   #collectDue(at: Timestamp): void {
     const { monotonic } = at;
-    const buckets = [...this.#buckets.values()].sort((a, b) => a.index - b.index);
+    const sortedBuckets = (): TimerBucket[] => [...this.#buckets.values()].sort((a, b) => a.index - b.index);
     let room = BATCH_SIZE;
     // Nothing is handled early if nothing is due.
-    if (!buckets.some((bucket) => bucket.firesAt <= monotonic && this.#isDue(bucket, at))) return;
-    for (const bucket of buckets) {
+    if (!sortedBuckets().some((bucket) => bucket.firesAt <= monotonic && this.#isDue(bucket, at))) return;
+    // `#isDue` can have added buckets.
+    for (const bucket of sortedBuckets()) {
       if (bucket.firesAt > monotonic + LONGEST_SLEEP_MS || (bucket.firesAt > monotonic && room === 0)) continue;
       let firesAt = Number.POSITIVE_INFINITY;
       // Backwards, because `remove` fills the gap with the last member, which has been checked then.
@@ -153,19 +154,21 @@ export class Watchdog {
     }
   }
 
-  /** Moves members whose `dueAt` has become later to their new bucket. Returns whether any other is due. */
+  /** Moves members whose `dueAt` has become later to their new bucket. Returns whether any member is due. */
   #isDue(bucket: TimerBucket, at: Timestamp): boolean {
+    let isDue = false;
     let firesAt = Number.POSITIVE_INFINITY;
     for (let index = bucket.members.length - 1; index >= 0; index--) {
       const watchable = bucket.members[index]!;
       const dueAt = watchable.dueAt(at);
+      isDue ||= dueAt <= at.monotonic;
       if (Math.floor(dueAt / BUCKET_MS) > bucket.index) {
         remove(watchable);
         this.#insert(watchable, at);
       } else firesAt = Math.min(firesAt, dueAt);
     }
     bucket.firesAt = firesAt;
-    return firesAt <= at.monotonic;
+    return isDue;
   }
 
   /** If the wall clock has jumped ahead, everything may be due earlier. */

@@ -270,6 +270,16 @@ describe('Watchdog', () => {
     expect(staying.served).toEqual([]);
   });
 
+  it('handles what is overdue at once, also if its time has become later before the block', () => {
+    const { runtime, watchdog } = setUp();
+    const moved = new Periodic(runtime, 100);
+    watchdog.watch(moved);
+    moved.at = 200;
+    runtime.pause(300);
+    watchdog.handleOverdue();
+    expect(moved.served).toEqual([300]);
+  });
+
   it('does not grow with short locks that end before its timer ever fires', async () => {
     const { runtime, watchdog } = setUp();
     const buckets = Array.from({ length: 5000 }, () => {
