@@ -1,10 +1,10 @@
-import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { HttpException } from '@nestjs/common';
 import { LockManager } from 'nestjs-fenced-lock';
 import { Readable } from 'node:stream';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { defer, from, mergeMap, startWith, Subject } from 'rxjs';
-import { deferred } from './deferred.js';
+import { deferred, type Deferred } from './deferred.js';
 import { startApplication, type Caller, type EndingsApplication, type Handler } from './endings-application.js';
 
 /** What the caller does while the work runs. */
@@ -177,7 +177,7 @@ function casesOf(caller: Caller) {
     .flatMap((ending) => (ending.behaviors ?? BEHAVIORS).map((behavior) => ({ ...ending, behavior })))
     .filter(({ behavior }) => caller !== 'GraphQL' || behavior !== 'disconnects')
     .flatMap((ending) => [false, true].map((hasOnce) => ({ ...ending, hasOnce })))
-    .map((ending, index) => ({ ...ending, name: `pay${index}`, begun: deferred(), work: deferred<string>() }));
+    .map((ending, index) => ({ ...ending, name: `pay${index}` }));
 }
 
 /** The lock store is in memory, so a release or a late answer needs only turns of the event loop. */
@@ -187,25 +187,47 @@ async function letServerReact(): Promise<void> {
 
 describe.each<Caller>([...REQUESTS, 'SSE'])('A locked handler for %s', (caller) => {
   const cases = casesOf(caller);
-  let application: EndingsApplication;
+  const usedHandlers = new Set<string>();
+  let sharedApplication: EndingsApplication;
+  let ownApplication: EndingsApplication | undefined;
+  let begun: Deferred<void>;
+  let work: Deferred<string>;
+
+  const handlers = cases.map(({ name, form, hasOnce, body }) => ({
+    name,
+    form,
+    hasOnce,
+    body: (response: unknown, next: unknown) => {
+      begun.resolve();
+      return body(work.promise, response, next);
+    },
+  }));
+
+  /** `npm run mutate` repeats a test, which must not find the marker of its earlier run. */
+  async function applicationFor(name: string): Promise<EndingsApplication> {
+    const isRepeated = usedHandlers.has(name);
+    usedHandlers.add(name);
+    if (!isRepeated) return sharedApplication;
+    ownApplication = await startApplication(
+      caller,
+      handlers.filter((handler) => handler.name === name),
+    );
+    return ownApplication;
+  }
 
   beforeAll(async () => {
-    const handlers = cases.map(({ name, form, hasOnce, body, begun, work }) => ({
-      name,
-      form,
-      hasOnce,
-      body: (response: unknown, next: unknown) => {
-        begun.resolve();
-        return body(work.promise, response, next);
-      },
-    }));
-    application = await startApplication(caller, handlers);
+    sharedApplication = await startApplication(caller, handlers);
   });
-  afterAll(() => application.app.close());
+  beforeEach(() => {
+    [begun, work, ownApplication] = [deferred(), deferred<string>(), undefined];
+  });
+  afterEach(() => ownApplication?.app.close());
+  afterAll(() => sharedApplication.app.close());
 
   it.each(cases)(
     'that $handler while its caller $behavior counts as $outcome (once: $hasOnce)',
-    async ({ name, behavior, outcome, hasOnce, begun, work }) => {
+    async ({ name, behavior, outcome, hasOnce }) => {
+      const application = await applicationFor(name);
       const locks = application.app.get(LockManager);
       const disconnect = application.call(name);
       await begun.promise;
