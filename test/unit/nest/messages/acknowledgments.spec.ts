@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { Controller } from '@nestjs/common';
 import { EventPattern, Payload } from '@nestjs/microservices';
-import { WithLock } from 'nestjs-fenced-lock';
+import { LockManager, WithLock } from 'nestjs-fenced-lock';
 import { eventually } from '../../../support/eventually.js';
 import { startConsumer } from './rabbitmq-server.js';
 
@@ -23,9 +23,17 @@ class Orders {
   @WithLock((order: { key: string }) => order.key)
   async byFunction(@Payload() _order: object): Promise<void> {}
 
+  @EventPattern('by payload')
+  @WithLock('order:{0}')
+  async byPayload(@Payload() _id: unknown): Promise<void> {}
+
   @EventPattern('by property')
   @WithLock('region:{this.region}')
   async byProperty(@Payload() _order: object): Promise<void> {}
+
+  @EventPattern('confirmed')
+  @WithLock('order:{0.id}', { once: 'confirm' })
+  async confirm(@Payload() _order: object): Promise<void> {}
 
   @EventPattern('cancelled')
   @WithLock('order:{0.id}', { onBusy: 'skip' })
@@ -74,5 +82,17 @@ describe('An event from RabbitMQ', () => {
 
   it('is not acknowledged for a skipped handler if another one has failed', async () => {
     expect(await outcomesOf('cancelled', { id: 'taken' })).toEqual([]);
+  });
+
+  it('is acknowledged if its work is done, so that it does not come back without end', async () => {
+    const { app, channel } = await startConsumer(Orders);
+    await app.get(LockManager).withLock('order:1', { once: 'confirm' }, () => undefined);
+    await channel.deliver('confirmed', { id: 1 });
+    await app.close();
+    expect(channel.outcomes).toEqual(['acknowledged']);
+  });
+
+  it('is discarded if its whole payload should be the key, but is no text', async () => {
+    expect(await outcomesOf('by payload', {})).toEqual(['discarded']);
   });
 });

@@ -14,6 +14,8 @@ const ack: Settle = (channel, message) => channel.ack(message);
 const nack: Settle = (channel, message) => channel.nack(message);
 const nackAll: Settle = (channel) => channel.nackAll();
 const disconnect: Settle = (channel) => channel.disconnect();
+/** The channel refuses calls, but has not emitted `close` yet. */
+const beginToClose: Settle = (channel) => channel.removeAllListeners('close').disconnect();
 const UNKNOWN_RETURN = expect.stringMatching(/rejected the message of Orders\.bill.*async service/);
 const OWN_RETURN = expect.stringMatching(/^Orders\.bill\w* has called `nack`.*throw its error.*async service/);
 const OTHER_MESSAGE = { fields: { deliveryTag: 2 } };
@@ -76,6 +78,7 @@ describe.each(['async', 'observable'])('A handler for RabbitMQ with `once` (%s)'
     ['gives all other messages back', [ack, nackAll]],
     ['acknowledges its message on a closed channel', [disconnect, ack]],
     ['acknowledges its message on a closed channel in a callback', [disconnect, AsyncResource.bind(ack)]],
+    ['acknowledges its message on a closing channel in a callback', [beginToClose, AsyncResource.bind(ack)]],
     ['acknowledges all messages on a closed channel', [disconnect, (channel) => channel.ackAll()]],
   ])('leaves its marker if it %s', async (_, steps) => {
     using warn = jest.spyOn(Logger.prototype, 'warn').mockReturnValue();
@@ -124,6 +127,22 @@ it('An Observable with `once` sends no `ack` for a message that an interceptor h
   work.resolve();
   const locks = app.get(LockManager);
   expect(await locks.withLock('order', { wait: '1m' }, () => locks.isDone('order', 'bill'))).toBe(true);
+  expect(channel.outcomes).toEqual(['requeued']);
+});
+
+it('A handler with `once` sends no `ack` from a callback for a message that other code has given back', async () => {
+  const withoutContext = AsyncResource.bind(settle);
+  @Controller()
+  class Orders {
+    @EventPattern('ordered')
+    @WithLock('order', { once: 'bill' })
+    async bill(@Ctx() context: any): Promise<void> {
+      withoutContext(context, (channel, message) => channel.nack(message, false, true));
+      withoutContext(context, ack);
+    }
+  }
+  const { channel } = await startConsumer(Orders);
+  await channel.deliver('ordered', {});
   expect(channel.outcomes).toEqual(['requeued']);
 });
 
@@ -250,9 +269,10 @@ describe('A service with `once` that settles a message', () => {
     expect(channel.outcomes).toEqual(['requeued', 'acknowledged']);
   });
 
-  it("sends the `ack` for a message whose arrival the package hasn't seen", async () => {
+  it("sends one `ack` for a message whose arrival the package hasn't seen", async () => {
     const { channel, flush } = await bufferMessage();
     await flush(OTHER_MESSAGE);
+    await flush(OTHER_MESSAGE, { once: 'second flush' });
     expect(channel.outcomes).toEqual(['acknowledged']);
   });
 
