@@ -2,7 +2,7 @@ import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals
 import { Logger } from '@nestjs/common';
 import { Mutation } from '@nestjs/graphql';
 import { MessagePattern } from '@nestjs/microservices';
-import { LockManager, WithLock } from 'nestjs-fenced-lock';
+import { LockLostError, LockManager, WithLock } from 'nestjs-fenced-lock';
 import { setTimeout } from 'node:timers/promises';
 import * as rx from 'rxjs';
 import { Observable } from 'rxjs';
@@ -366,5 +366,56 @@ describe('The warning about a caller that has left', () => {
       );
     await leaveAfter(100, locked(source));
     expect([controller.signal.aborted, await isBusy(), startedSteps, logs]).toEqual([true, false, 0, []]);
+  });
+});
+
+describe('A locked Observable whose caller leaves early', () => {
+  it('frees its key if the method itself makes the caller leave, and no promise runs', async () => {
+    const left = new rx.Subject<void>();
+    const source = () => {
+      left.next();
+      return request(60_000);
+    };
+    locked(source).pipe(rx.takeUntil(left)).subscribe();
+    await advance(0);
+    expect(await isBusy()).toBe(false);
+  });
+
+  it.each([{}, ONCE])("frees its key, also with `onLost: 'ignore'` and %j", async (options) => {
+    await leaveAfter(
+      100,
+      locked(() => request(60_000), { ...options, onLost: 'ignore' }),
+    );
+    expect([await isBusy(), await isDone()]).toEqual([false, false]);
+  });
+
+  it('leaves no marker if that happens at the moment of the grant', async () => {
+    const subscription = locked(() => threeSteps().pipe(rx.startWith('accepted')), ONCE).subscribe();
+    setup.locks.on('granted', () => subscription.unsubscribe());
+    await advance(0);
+    expect([await isBusy(), await isDone()]).toEqual([false, false]);
+  });
+});
+
+describe('A locked Observable that a shutdown stops', () => {
+  it('ends, so that no other instance starts beside it', async () => {
+    const values = new rx.Subject();
+    const error = jest.fn();
+    locked(() => values).subscribe({ error });
+    await advance(0);
+    const closed = setup.locks.shutdown();
+    await advance(60_000);
+    await closed;
+    expect([values.observed, error.mock.calls]).toEqual([false, [[expect.any(LockLostError)]]]);
+  });
+
+  it('keeps its key until its last promise has ended, also without `once`', async () => {
+    await leaveAfter(
+      100,
+      locked(() => rx.from(step(9600))),
+    );
+    const closed = setup.locks.shutdown();
+    await expectBusyFor(9500);
+    await closed;
   });
 });

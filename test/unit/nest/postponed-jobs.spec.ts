@@ -5,6 +5,7 @@ import { DistributedLockModule, LockManager, MemoryStore, WithLock } from 'nestj
 import { withLocks } from 'nestjs-fenced-lock/testing';
 import type { QueueJob } from '../../../lib/nest/calls/postponed-job.js';
 import { PostponedJobs } from '../../../lib/nest/calls/postponed-jobs.js';
+import { manualLocks, watch } from '../../support/locks/manual-locks.js';
 
 beforeEach(() => void jest.useFakeTimers());
 afterEach(() => void jest.useRealTimers());
@@ -96,5 +97,26 @@ describe('Postponed jobs', () => {
     await jest.advanceTimersByTimeAsync(1);
     expect(promote).toHaveBeenCalledTimes(2);
     await app.close();
+  });
+});
+
+describe("A job with `onBusy: 'postpone'`", () => {
+  it.each([
+    ['goes back to its queue while the lock store is down', 'ada', 'DelayedError', 1],
+    ['fails if it has no key, because it would return without end', undefined, 'LockOptionsError', 0],
+  ])('%s', async (_, to, name, delays) => {
+    @Processor('mails')
+    class Mails extends WorkerHost {
+      @WithLock('mail:{0.data.to}', { onBusy: 'postpone' })
+      async process(_job: unknown): Promise<void> {}
+    }
+    const { locks, store, runtime } = manualLocks();
+    store.fail('acquire', 'reject');
+    const moveToDelayed = jest.fn(async () => undefined);
+    const job = { data: { to }, token: 't', attemptsStarted: 1, attemptsMade: 0, moveToDelayed };
+    const processed = watch(withLocks(new Mails(), locks).process(job));
+    await runtime.advance(60_000);
+    expect(processed.outcome).toMatchObject({ error: { name } });
+    expect(moveToDelayed).toHaveBeenCalledTimes(delays);
   });
 });
