@@ -52,9 +52,9 @@ export async function loadPageScenarios(redis: readonly LocalRedis[]): Promise<P
       explanation: 'The next billing run charges the other accounts, and fails. You then retry it in the dashboard.',
       variants: [{ label: 'With a retry', ...declinedCard() }],
       source: await readExcerpt('sample/shop/billing.service.ts', {
-        first: /let failures/,
-        last: /if \(failures/,
-        marked: /const idempotencyKey|if \(failures/,
+        first: /const errors/,
+        last: /if \(errors/,
+        marked: /const idempotencyKey|if \(errors/,
       }),
     },
     {
