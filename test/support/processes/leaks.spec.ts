@@ -31,13 +31,13 @@ describe('TimerWatch', () => {
     await expectNoTimers(watch, 'leaks.spec');
   });
 
-  it('finds a timer of the package, but not one that it has started for another test file', async () => {
-    const ofOtherFile = runInNewContext('() => undefined') as () => void;
-    const cancelOther = systemRuntime.timers.start(ofOtherFile, 60_000);
-    expect(await watch.active('/lib/')).toEqual([]);
+  it('finds a timer of the package, but not one whose callback belongs to another test file', async () => {
+    // Each test file loads its own copy of the package, which creates the callbacks of its timers.
+    const ofOtherFile = setTimeout(runInNewContext('() => undefined') as () => void, 60_000);
+    expect(await watch.active('leaks.spec')).toEqual([]);
     const cancelOwn = systemRuntime.timers.start(() => undefined, 60_000);
     expect(await watch.active('/lib/')).toHaveLength(1);
-    cancelOther();
+    clearTimeout(ofOtherFile);
     cancelOwn();
   });
 
