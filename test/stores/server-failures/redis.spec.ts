@@ -60,6 +60,7 @@ describe('A holder in Redis keeps its lock', () => {
     const primary = await sentinel.primary();
     await primary[fault]();
     await sentinel.waitForNewPrimary(primary);
+    await sentinel.waitForAnnouncement();
     await expectLockToSurvive(lock, holder);
   });
 

@@ -110,6 +110,13 @@ export class RedisSentinel {
     );
   }
 
+  /** Waits until the first failover is announced. A client then connects again, even if it has found the new primary. */
+  async waitForAnnouncement(): Promise<void> {
+    await this.process.waitForOutput(/\+switch-master/);
+    // The Sentinel logs this before it publishes it, but answers a further request only after both.
+    await this.primary();
+  }
+
   async stop(): Promise<void> {
     await this.process.stop();
     await stopAll([...this.servers]);
