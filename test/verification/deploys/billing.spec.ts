@@ -77,7 +77,9 @@ it.each(allIfThorough(STORES))(
       // A run that was hit three times needs an operator.
       for (const { name, incomplete } of all)
         if (incomplete && incomplete.attempts >= 3 && !incomplete.retry) await operator.retryJob(name);
-      expect(all.filter(({ lastSuccess }) => !lastSuccess)).toEqual([]);
+      // A run that was killed right after its completion marker is done, but has left no `lastSuccess`.
+      const open = all.filter(({ lastSuccess, runs }) => !lastSuccess && !runs.some(({ result }) => result === 'done'));
+      expect(open).toEqual([]);
       return all;
     }, PATIENT);
 
