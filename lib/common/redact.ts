@@ -6,14 +6,15 @@ const WEB_URL = /\b(?:http|ws)s?:\/\/[^\s"]+/gi;
 const POSITION_IN_FRAME = /:\d+:\d+\)?$/;
 const UUID = /[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}/i;
 /** The secret after such a label can continue behind the next space. */
-const OPEN_LABEL = /(?<!=)(?:password|passwd|pwd)(?:":|=(?<=".{0,200})|:?$)|(?:secret:|token":|Bearer)$/i;
+const OPEN_LABEL = /(?<!=)(?:password|passwd|pwd)(?:":|:?$)|(?:secret:|token":|Bearer)$/i;
 /** A segment of a path with this length can be a token, as in the URL of a webhook. */
 const LONG_SEGMENT = /(?<!:\/)\/[^/;&?#]{20,}/g;
 /** The query, the fragment, and parameters after another separator. */
 const PARAMETERS = /([;&?#]|[,:][^/=;&?#]{0,40}=).*/;
 const PASSWORD_TO_END_OF_LINE = /((?:password|passwd|pwd)(?:\s*=|":)).*/gi;
-/** A short word after `Bearer` is no token, as in `Missing Bearer token`. */
-const LABELED_SECRET = /((?:password|secret): *|(?:secret|token)(?:=|": *")|Bearer (?=\S{16}))\S+/gi;
+/** A short word after `Bearer` is no token, as in `Missing Bearer token`. A hidden word can end with the next label. */
+const LABELED_SECRET =
+  /((?:password|secret): *|(?:secret|token)(?:=|": *")|Bearer (?=\S{16}))(?:\S*(?:password:|secret:|Bearer) )*\S+/gi;
 /** As in `user:secret@host`. A path such as `file:///app/@nestjs` is none. */
 const PASSWORD_BEFORE_HOST = /:[^\s"/\\]{1,200}@/g;
 const ERROR_FIELDS = ['code', 'message', 'error', 'err'];
@@ -57,7 +58,7 @@ function withoutJson(word: string): string {
   const path = url && address.search(WEB_URL) !== 0 ? `${url.pathname}${url.search}${url.hash}` : '';
   const kept = url ? `${url.protocol}//${url.host.replace(/=.*/, '=…')}${path}` : '…';
   const shown = kept.replace(PARAMETERS, '$1…').replace(LONG_SEGMENT, '/…');
-  const [label = ''] = OPEN_LABEL.exec(word) ?? [];
+  const label = hasPassword(json) ? 'password=' : (OPEN_LABEL.exec(word)?.[0] ?? '');
   return shown.endsWith(label) ? shown : `${shown} ${label}`;
 }
 

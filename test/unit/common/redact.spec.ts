@@ -81,6 +81,11 @@ it.each([
   ['amqp://app@broker/v1,secret: abc failed', 'amqp://broker/v1,secret: … failed'],
   ['redis://cache?password=secret is down', '… is down'],
   ['GET https://a.test/?grant_type=password: 401 Unauthorized', 'GET https://a.test 401 Unauthorized'],
+  [`{"url":"https://a.test/x","db":"${'a'.repeat(300)};Password=top secret"}`, '{"url":"… password=…'],
+  [
+    '{"url":"https://a.test/?a=1","b":"secret: abc","c":"secret: def"} failed',
+    '{"url":"https://a.test secret: … failed',
+  ],
   // A later `@` can end a password.
   ['["https://a.test/x?key=secret","amqp://shop:secret@b/y"]', '["…'],
   ['{"url":"https://a.test","pass":"top@secret"}', '{"url":"…'],
