@@ -2,19 +2,20 @@ import { toPrintable } from './printable.js';
 
 const LONGEST_SHOWN = 80;
 const SERVER_URL = /\b(?!file:|webpack:)[a-z][a-z\d+]{0,19}:\/\/\S+/gi;
-const WEB_URL = /\b(?:http|ws)s?:\/\/[^\s"]+/gi;
+const WEB_URL = /\b(?:http|ws)s?:\/\/[^\s"<\\]+/gi;
+const END_OF_JSON_STRING = /^"[,}\]](?![^"]*@)/;
+const CLOSING_PUNCTUATION = /['`)\]}>.,:]{1,4}$/;
 const POSITION_IN_FRAME = /:\d+:\d+\)?$/;
 const UUID = /[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}/i;
-/** The secret after such a label can continue behind the next space. */
-const OPEN_LABEL = /(?<!=)(?:password|passwd|pwd)(?:":|:?$)|(?:secret:|token":|Bearer)$/i;
+/** The secret after such a label can continue behind the next space. `grant_type=password` is no label. */
+const OPEN_LABEL = /(?<!type=)(?:password|passwd|pwd)(?:":|:?$)|(?:secret:|token":|Bearer)$/i;
 /** A segment of a path with this length can be a token, as in the URL of a webhook. */
 const LONG_SEGMENT = /(?<!:\/)\/[^/;&?#]{20,}/g;
 /** The query, the fragment, and parameters after another separator. */
-const PARAMETERS = /([;&?#]|[,:][^/=;&?#]{0,40}=).*/;
+const PARAMETERS = /([;&?#]|[^\w/.=-][^/=;&?#]{0,40}=).*/;
 const PASSWORD_TO_END_OF_LINE = /((?:password|passwd|pwd)(?:\s*=|":)).*/gi;
-/** A short word after `Bearer` is no token, as in `Missing Bearer token`. A hidden word can end with the next label. */
-const LABELED_SECRET =
-  /((?:password|secret): *|(?:secret|token)(?:=|": *")|Bearer (?=\S{16}))(?:\S*(?:password:|secret:|Bearer) )*\S+/gi;
+/** The label can be in a hidden word. A short word after `Bearer` is no token, as in `Missing Bearer token`. */
+const LABELED_SECRET = /(?=\S)(?<=(?:password|secret): *|(?:secret|token)(?:=|": *")|Bearer (?=\S{16}))\S+/gi;
 /** As in `user:secret@host`. A path such as `file:///app/@nestjs` is none. */
 const PASSWORD_BEFORE_HOST = /:[^\s"/\\]{1,200}@/g;
 const ERROR_FIELDS = ['code', 'message', 'error', 'err'];
@@ -54,7 +55,10 @@ export function stackOf(error: unknown): string {
 function withoutJson(word: string): string {
   const [address = ''] = word.split('"', 1);
   const json = word.slice(address.length);
-  const url = json.includes('@') || hasPassword(json) ? undefined : parseIfCertain(address);
+  const canEndInPassword = json.includes('@') && !END_OF_JSON_STRING.test(json);
+  const url = canEndInPassword
+    ? undefined
+    : (parseIfCertain(address) ?? parseIfCertain(address.replace(CLOSING_PUNCTUATION, '')));
   const path = url && address.search(WEB_URL) !== 0 ? `${url.pathname}${url.search}${url.hash}` : '';
   const kept = url ? `${url.protocol}//${url.host.replace(/=.*/, '=…')}${path}` : '…';
   const shown = kept.replace(PARAMETERS, '$1…').replace(LONG_SEGMENT, '/…');
@@ -74,7 +78,7 @@ function withoutPasswords(text: string, clean: (word: string) => string): string
     .replace(SERVER_URL, (word) => (/[@=]/.test(word) ? clean(word) : word))
     .replace(PASSWORD_BEFORE_HOST, ':…@')
     .replace(PASSWORD_TO_END_OF_LINE, '$1…')
-    .replace(LABELED_SECRET, '$1…');
+    .replace(LABELED_SECRET, '…');
 }
 
 /** Some clients reject with an object around their error, such as `{ err, url }` for RabbitMQ. */

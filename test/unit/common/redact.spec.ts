@@ -69,6 +69,14 @@ it.each([
   ['db2://db:50000/shop:pin=secret;', 'db2://db:50000/shop:pin=…'],
   ['nats://broker:4222?secret==', 'nats://broker:4222?…'],
   ['sqlserver://db;key=secret', 'sqlserver://db;…'],
+  ['amqp://shop:secret@broker/orders|key=secret', 'amqp://broker/orders|key=…'],
+  ['{"text":"redis://cache/0\\nKEY=secret"}', '{"text":"redis://cache/0\\nKEY=…'],
+  // Punctuation after a port is no part of it.
+  ['No redis://:secret@cache:6379, giving up', 'No redis://cache:6379 giving up'],
+  ['redis://:secret@cache:6379: ECONNREFUSED', 'redis://cache:6379 ECONNREFUSED'],
+  ["{ url: 'amqp://shop:secret@broker:5672', code: 403 }", "{ url: 'amqp://broker:5672 code: 403 }"],
+  ['No answer (https://shop:secret@shop.test:8443).', 'No answer (https://shop.test:8443'],
+  ['No redis://:secret@[::1] today', 'No redis://[::1] today'],
   // All lose the JSON after them, whatever its fields are called.
   ['{"url":"https://a.test/x?a=1","params":{"appid":"secret"}} failed', '{"url":"https://a.test failed'],
   ['{"url":"https://a.test/login","data":"user=sync&pin=secret"}', '{"url":"https://a.test'],
@@ -81,14 +89,19 @@ it.each([
   ['amqp://app@broker/v1,secret: abc failed', 'amqp://broker/v1,secret: … failed'],
   ['redis://cache?password=secret is down', '… is down'],
   ['GET https://a.test/?grant_type=password: 401 Unauthorized', 'GET https://a.test 401 Unauthorized'],
-  [`{"url":"https://a.test/x","db":"${'a'.repeat(300)};Password=top secret"}`, '{"url":"… password=…'],
+  [`{"url":"https://a.test/x","db":"${'a'.repeat(300)};Password=top secret"}`, '{"url":"https://a.test password=…'],
+  ['{"url":"https://a.test/?a=1","body":"text=password: abc"}', '{"url":"https://a.test password: …'],
   [
     '{"url":"https://a.test/?a=1","b":"secret: abc","c":"secret: def"} failed',
-    '{"url":"https://a.test secret: … failed',
+    '{"url":"https://a.test secret: … … failed',
   ],
-  // A later `@` can end a password.
-  ['["https://a.test/x?key=secret","amqp://shop:secret@b/y"]', '["…'],
-  ['{"url":"https://a.test","pass":"top@secret"}', '{"url":"…'],
+  ['{"token":"Bearer abc","secret": "def"}', '{"token":"… abc","secret": "…'],
+  ['{"token":"Bearer a-secret-that-is-long"} failed', '{"token":"… … failed'],
+  ['access_token=abc&token_type=Bearer rejected: expired', 'access_token=… rejected: expired'],
+  // A later `@` can end a password, unless it is in another string of JSON.
+  ['["https://a.test/x?key=secret","amqp://shop:secret@b/y"]', '["https://a.test'],
+  ['{"url":"https://a.test/users","email":"ann@shop.test"}', '{"url":"https://a.test'],
+  ['No amqp://shop:12"a"secret@broker today', 'No … today'],
   ['No amqp://shop:12/secret@broker today', 'No … today'],
   ['No amqp://shop:12",secret@broker today', 'No … today'],
   // Any other web address loses only its long segments.
@@ -97,6 +110,11 @@ it.each([
   ['["redis://a","wss://shop.test/0123456789abcdefghij",403]', '["redis://a","wss://shop.test/…",403]'],
   [`https://shop.test/${UUID}0123456789abcdefghij`, 'https://shop.test/…'],
   [`(https://a-shop-with-a-long-name.test/${UUID}.pdf).`, `(https://a-shop-with-a-long-name.test/${UUID}.pdf).`],
+  [
+    '<Url>https://a.test/x</Url><Code>PermanentRedirect</Code>',
+    '<Url>https://a.test/x</Url><Code>PermanentRedirect</Code>',
+  ],
+  ['"https://a.test/orders\\nECONNREFUSED_TODAY"', '"https://a.test/orders\\nECONNREFUSED_TODAY"'],
   ['{"url":"https://a.test/x","reason":"quota"}', '{"url":"https://a.test/x","reason":"quota"}'],
   ['s3://exports/orders-of-the-last-month is corrupt', 's3://exports/orders-of-the-last-month is corrupt'],
   ['No route to shop:secret@db:5432', 'No route to shop:…@db:5432'],
