@@ -9,8 +9,8 @@ const POSITION_IN_FRAME = /:\d+:\d+\)?$/;
 const UUID = /[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}/i;
 /** The secret after such a label can continue behind the next space. `grant_type=password` is no label. */
 const OPEN_LABEL = /(?<!type=)(?:password|passwd|pwd)(?:":|:?$)|(?:secret:|token":|Bearer)$/i;
-/** A segment of a path with this length can be a token, as in the URL of a webhook. */
-const LONG_SEGMENT = /(?<!:\/)\/[^/;&?#]{20,}/g;
+/** Such a segment of a path can be the token of a webhook. With `{20,}`, a huge one would overflow the stack. */
+const LONG_SEGMENT = /(?<!:\/)\/[^/;&?#]{20}[^/;&?#]*/g;
 /** The query, the fragment, and parameters after another separator. */
 const PARAMETERS = /([;&?#]|[^\w/.=-][^/=;&?#]{0,40}=).*/;
 const PASSWORD_TO_END_OF_LINE = /((?:password|passwd|pwd)(?:\s*=|":)).*/gi;

@@ -131,6 +131,10 @@ it('A stack has only the host of a URL that a long text follows without a space'
   expect(stackOf(`no https://a.test/x?a=1","rows":[${'1,'.repeat(5000)}]`)).toBe('no https://a.test');
 });
 
+it('A stack hides a segment of 20 MB', () => {
+  expect(stackOf(`no https://a.test/${'a'.repeat(20_000_000)}`)).toBe('no https://a.test/…');
+});
+
 it('Only a stack keeps the path of a URL with a query', () => {
   const thrown = { message: 'no s3://exports/orders?key=secret' };
   expect([stackOf(thrown), messageOf(thrown)]).toEqual(['no s3://exports/orders?…', 'no s3://exports']);
