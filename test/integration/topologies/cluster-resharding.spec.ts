@@ -1,42 +1,25 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
 import { lockName } from '../../../lib/stores/redis/node/key-names.js';
-import { eventually } from '../../support/eventually.js';
-import { on } from '../../support/clients/on-redis.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 import { RedisCluster } from '../../support/servers/redis-cluster.js';
-import { RedisServer } from '../../support/servers/redis-server.js';
+import { addServer, SlotMove, STEADY } from './slot-moves.js';
 
 const TTL_MS = 600_000;
-const PATIENT = ['--cluster-node-timeout', '60000'];
-
-async function moveSlot(slot: number, source: RedisServer, target: RedisServer): Promise<void> {
-  await on(source, (from) =>
-    on(target, async (to) => {
-      const [sourceId, targetId] = [await from.cluster('MYID'), await to.cluster('MYID')];
-      await eventually(() => to.cluster('SETSLOT', slot, 'IMPORTING', sourceId));
-      await eventually(() => from.cluster('SETSLOT', slot, 'MIGRATING', targetId));
-      const names = await from.cluster('GETKEYSINSLOT', slot, 100);
-      await eventually(() => from.call('MIGRATE', '127.0.0.1', target.port, '', 0, 5000, 'KEYS', ...names));
-      for (const redis of [to, from]) await redis.cluster('SETSLOT', slot, 'NODE', targetId);
-    }),
-  );
-}
 
 describe('A release whose slot has moved to a new shard', () => {
   it('is not overtaken by its own repetition, which would make the lock look lost', async () => {
-    const cluster = await RedisCluster.start({ primaries: 1, args: PATIENT });
+    const cluster = await RedisCluster.start({ primaries: 1, args: STEADY });
     onTestFinished(() => cluster.stop());
-    const added = await RedisServer.start({ args: ['--cluster-enabled', 'yes', ...PATIENT] });
+    const added = await addServer(cluster.servers[0]!);
     onTestFinished(() => added.stop());
-    await on(added, (redis) => redis.cluster('MEET', '127.0.0.1', cluster.servers[0]!.port));
     // This prefix puts all names into one slot.
     const client = await cluster.connect('{app}');
     onTestFinished(() => client.disconnect());
     const store = await connectRedis({ nodes: [client], ttlMs: TTL_MS, nodeTimeout: '60s' });
     onTestFinished(() => store.close());
     await store.acquire('order', 'owner', TTL_MS);
-    await moveSlot(await cluster.slotOf('{app}'), cluster.servers[0]!, added);
+    await new SlotMove('{app}', cluster.servers[0]!, added).run();
 
     // The redirection of the release is late, as it is if the old primary is busy.
     const handleError = client.handleError.bind(client);
