@@ -118,7 +118,7 @@ async function startForTest(store: StoreName, metadata?: ModuleMetadata): Promis
 
 function resetCounts(instances: Instance[]): void {
   for (const { network, warnings } of instances) {
-    network.roundTrips = 0;
+    network.resetCount();
     warnings.length = 0;
   }
 }

@@ -10,11 +10,21 @@ const QUIET_MS = 10 * ROUND_MS;
  */
 export class CountingNetwork {
   /** The longest chain of requests that were each sent after the answer to the one before, on any connection. */
-  roundTrips = 0;
+  #longestChain = 0;
+  #chainAtReset = 0;
   readonly #proxies: Server[] = [];
   readonly #sockets = new Set<Socket>();
 
   constructor(private readonly rounds: Rounds) {}
+
+  get roundTrips(): number {
+    return this.#longestChain - this.#chainAtReset;
+  }
+
+  /** The chain itself continues, because the answer to an earlier request, such as a heartbeat, can still arrive. */
+  resetCount(): void {
+    this.#chainAtReset = this.#longestChain;
+  }
 
   /** Returns the URL with which the instance reaches this server. */
   async route(url: string): Promise<string> {
@@ -47,7 +57,7 @@ export class CountingNetwork {
     const server = connect({ port, host: '127.0.0.1', noDelay: true });
     let trip = 0;
     client.on('data', (bytes) => {
-      trip = this.roundTrips + 1;
+      trip = this.#longestChain + 1;
       this.rounds.requestSent(server);
       server.write(bytes);
     });
@@ -56,7 +66,7 @@ export class CountingNetwork {
       this.rounds.requestEnded(server);
       const answered = trip;
       this.#inNextRound(() => {
-        this.roundTrips = Math.max(this.roundTrips, answered);
+        this.#longestChain = Math.max(this.#longestChain, answered);
         client.write(bytes);
       });
     });
