@@ -11,6 +11,7 @@ import {
 import { postgres } from 'nestjs-fenced-lock/postgres';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
+import { START_GRACE_MS } from '../../../lib/jobs/record/job-record.js';
 import { eventually } from '../../support/eventually.js';
 import { PHRASES } from '../../support/phrases.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';
@@ -67,6 +68,8 @@ describe('The command that `jobs` advises after a downtime', () => {
       await sleep((MISSED_RUNS + 1) * 1000);
       apps = await Promise.all([1, 2].map(() => startInstance(options(server.url), billed)));
       await eventually(() => expect(billed.at(-1)).toBeGreaterThan(before));
+      // A retry leaves out the times that could still start by themselves.
+      await sleep(START_GRACE_MS);
 
       const [advice] = /--retry --at \S+\/\S+ --if-incomplete/.exec(await jobs())!;
       await jobs(...advice.split(' '));
