@@ -30,7 +30,7 @@ export function fencingSchemaSql(dialect: SqlDialect = 'postgres', options?: Fen
  * Call it at the start of the transaction, before the first read. No other transaction can claim the resource until this
  * one ends. It can't notice that the transaction ends early, so prefer `fencedTransaction`.
  * @throws StaleTokenError if a later holder has claimed the resource. Roll the transaction back.
- * @throws LockOptionsError for invalid arguments, and if the table of `fencingSchemaSql()` is missing.
+ * @throws LockOptionsError for invalid arguments, outside of a transaction, and if the table of `fencingSchemaSql()` is missing.
  */
 export async function claimFence(
   db: SqlTransaction | MongoTransaction,

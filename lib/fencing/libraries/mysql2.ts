@@ -19,11 +19,14 @@ export interface MysqlPool<Connection extends MysqlConnection = MysqlConnection>
   getConnection(): Promise<Connection>;
 }
 
+/** A bit of the status that the server returns for a write. */
+const IN_TRANSACTION = 1;
+
 export const mysql2: Library = {
   recognizes: (db) => hasMethods(db, 'escapeId'),
   async claim(connection, claim) {
     requireTransaction(!hasMethods(connection, 'getConnection'), 'fencedTransaction()');
-    await claimInSql(sessionOf(withPromises(connection)), claim);
+    await claimInSql(sessionOfGivenConnection(withPromises(connection)), claim);
   },
   open(pool): Database {
     if (!hasMethods(pool, 'getConnection')) throw unsupportedDatabase(pool);
@@ -40,6 +43,19 @@ function withPromises(db: any): any {
 
 function sessionOf(connection: MysqlConnection): SqlSession {
   return { dialect: 'mysql', run: (sql, params) => connection.query(sql, params) };
+}
+
+/** The answer to the first write of a claim shows whether a transaction is open. That write raises no token. */
+function sessionOfGivenConnection(connection: MysqlConnection): SqlSession {
+  return {
+    dialect: 'mysql',
+    async run(sql, params) {
+      const result: any = await connection.query(sql, params);
+      const status: number = result?.[0]?.serverStatus ?? IN_TRANSACTION;
+      requireTransaction(status & IN_TRANSACTION, 'connection.beginTransaction()');
+      return result;
+    },
+  };
 }
 
 function handleOf(connection: MysqlConnection, gate: StatementGate): MysqlConnection {

@@ -8,7 +8,7 @@ import { sessionOfClient } from './pg.js';
 /** Its transactions have the `query` of pg. */
 export const pglite: Library = {
   recognizes: (db) => hasMethods(db, 'transaction', 'query', 'exec') && !hasMethods(db, 'prepare'),
-  claim: sqlClaim(sessionOfClient),
+  claim: sqlClaim((db) => ({ ...sessionOfClient(db), mayLackTransaction: true })),
   open: (db) => ({
     handle: db,
     exclusive: db,

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
-import { claimFence, fencingSchemaSql, StaleTokenError, type FencingLock } from 'nestjs-fenced-lock';
+import { fencedTransaction, fencingSchemaSql, StaleTokenError, type FencingLock } from 'nestjs-fenced-lock';
 import { PostgresFixture } from '../../stores/fencing/postgres-fixture.js';
 import { RedisServer } from '../../support/servers/redis-server.js';
 import { cleanup } from './cleanup.js';
@@ -74,7 +74,7 @@ describe('The page on guarded writes', () => {
     const ageing = { future: -1, new: 29, old: 32 };
     for (const [name, days] of Object.entries(ageing)) {
       const token = (Date.now() - days * 86_400_000) * 1000;
-      await claimFence(database.pool, { resource: `${resource}:${name}`, token });
+      await fencedTransaction(database.pool, { resource: `${resource}:${name}`, token }, () => undefined);
     }
     await database.pool.query(repair!);
     expect(await database.claimed(`${resource}:future`)).toBeUndefined();

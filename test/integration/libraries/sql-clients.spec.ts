@@ -2,6 +2,7 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from
 import type { PGlite } from '@electric-sql/pglite';
 import { claimFence, fencedTransaction, fencingSchemaSql, LockOptionsError, StaleTokenError } from 'nestjs-fenced-lock';
 import { PostgresFixture } from '../../stores/fencing/postgres-fixture.js';
+import { PHRASES } from '../../support/phrases.js';
 import { installLibraries } from './application.js';
 import { SQL_CLIENTS, type SqlLibrary } from './sql-clients.js';
 
@@ -35,7 +36,6 @@ describe.each(Object.entries(SQL_CLIENTS))('A SqlClient of %s', (name, open) => 
 
   it('claimFence names a missing table in its error, and the migration creates the table', async () => {
     await library.direct.query('DROP TABLE IF EXISTS fencing_tokens', []);
-    await expect(claimFence(library.direct, { resource, token: OLD })).rejects.toThrow(LockOptionsError);
     await expect(claim(OLD)).rejects.toThrow(/^The database has no table fencing_tokens.*`fencingSchemaSql\(\)`/);
     await library.direct.query(fencingSchemaSql(), []);
     await claim(OLD);
@@ -45,9 +45,15 @@ describe.each(Object.entries(SQL_CLIENTS))('A SqlClient of %s', (name, open) => 
     for (const token of [OLD, OLD, NEW]) await claim(token);
     await expect(claim(OLD)).rejects.toThrow(StaleTokenError);
     await claim(NEW);
-    for (const token of [NEW, NEW + 1]) await claimFence(library.direct, { resource, token });
-    await expect(claimFence(library.direct, { resource, token: NEW })).rejects.toThrow(StaleTokenError);
   });
+
+  // An adapter of the application doesn't show its transaction.
+  if (/^(pg|PGlite|TypeORM)/.test(name)) {
+    it('claimFence refuses a client without a transaction', async () => {
+      await expect(claimFence(library.direct, { resource, token: NEW })).rejects.toThrow(PHRASES.noTransaction);
+      await claim(OLD);
+    });
+  }
 
   it('a rollback of the transaction undoes the claim', async () => {
     const failure = new Error('no');
@@ -61,7 +67,7 @@ describe.each(Object.entries(SQL_CLIENTS))('A SqlClient of %s', (name, open) => 
 
   it('claimFence passes on other errors of the server', async () => {
     const tooLong = 'a'.repeat(3000) + Array.from({ length: 9000 }, (_, i) => (i * 7919).toString(36)).join('');
-    const refusal = claimFence(library.direct, { resource: tooLong, token: OLD });
+    const refusal = library.transaction((db) => claimFence(db, { resource: tooLong, token: OLD }));
     await expect(refusal).rejects.toThrow(/index row requires|Failed query: INSERT/);
     await expect(refusal).rejects.not.toThrow(LockOptionsError);
   });

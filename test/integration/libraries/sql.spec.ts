@@ -194,9 +194,18 @@ describe.each<[SqlDialect, Family, () => Promise<Database>]>([
         await expect(guarded(OLD)).rejects.toThrow(`fencingSchemaSql(${family === 'postgres' ? '' : `'${family}')`}`);
       });
 
-      if (family !== 'postgres' || (name !== 'TypeORM' && name !== 'driver')) {
-        it('refuses a client that is no transaction', async () => {
-          await expect(claimFence(library.root, { resource, token: OLD })).rejects.toThrow(PHRASES.noTransaction);
+      it('refuses a client that is no transaction', async () => {
+        await expect(claimFence(library.root, { resource, token: OLD })).rejects.toThrow(PHRASES.noTransaction);
+      });
+
+      if (name === 'driver' && family === 'mysql') {
+        it('refuses a connection without a transaction, and raises no token', async () => {
+          const connection = await library.root.getConnection();
+          await expect(claimFence(connection, { resource, token: NEW })).rejects.toThrow(PHRASES.noTransaction);
+          await connection.query('SET autocommit = 0');
+          await claimFence(connection, { resource, token: OLD });
+          await connection.query('SET autocommit = 1');
+          connection.release();
         });
       }
 

@@ -136,12 +136,8 @@ describe('@WithLock and @Transactional of typeorm-transactional', () => {
     expect(await payments()).toBe(1);
   });
 
-  it('cause a warning only for a claim outside of the transaction', async () => {
-    using warn = jest.spyOn(process, 'emitWarning').mockReturnValue();
-    await invoices.pay('a');
-    expect(warn).not.toHaveBeenCalled();
-    for (const _ of [1, 2]) await claimFence(source, { resource: 'outside', token: 1 });
-    expect(warn.mock.calls).toEqual([[expect.stringContaining(PHRASES.noTransaction), 'LockOptionsWarning']]);
+  it('refuse a claim outside of the transaction', async () => {
+    await expect(claimFence(source, { resource: 'outside', token: 1 })).rejects.toThrow(PHRASES.noTransaction);
   });
 
   it('accept the injected entity manager in the transaction, without a warning', async () => {
@@ -191,7 +187,7 @@ describe('@WithLock and @Transactional of typeorm-transactional', () => {
     await source.query("DELETE FROM fencing_tokens WHERE resource = 'wallet:1'");
     const wallets = withLocks(new WalletsService(source));
     await wallets.add(1, 5);
-    await claimFence(database.pool, { resource: 'wallet:1', token: Number.MAX_SAFE_INTEGER });
+    await fencedTransaction(database.pool, { resource: 'wallet:1', token: Number.MAX_SAFE_INTEGER }, () => undefined);
     await expect(wallets.add(1, 5)).rejects.toThrow(StaleTokenError);
     expect(await source.query('SELECT amount FROM entries')).toEqual([{ amount: 5 }]);
   });
@@ -203,7 +199,7 @@ describe('@WithLock and @Transactional of typeorm-transactional', () => {
   });
 
   it('write nothing if a later holder has claimed the resource', async () => {
-    await claimFence(database.pool, { resource: 'invoice:a', token: Number.MAX_SAFE_INTEGER });
+    await fencedTransaction(database.pool, { resource: 'invoice:a', token: Number.MAX_SAFE_INTEGER }, () => undefined);
     await expect(invoices.pay('a')).rejects.toThrow(StaleTokenError);
     expect(await payments()).toBe(0);
   });

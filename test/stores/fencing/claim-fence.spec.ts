@@ -1,7 +1,8 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import type { PoolClient } from 'pg';
 import { LockOptionsError, StaleTokenError } from '../../../lib/common/errors.js';
-import { claimFence, fencingSchemaSql, type SqlClient } from '../../../lib/fencing/index.js';
+import { claimFence, fencedTransaction, fencingSchemaSql, type SqlClient } from '../../../lib/fencing/index.js';
+import { PHRASES } from '../../support/phrases.js';
 import { PostgresFixture } from './postgres-fixture.js';
 
 /** Of the size that real tokens have. */
@@ -20,8 +21,34 @@ beforeEach(() => {
 });
 
 describe('claimFence', () => {
-  const claim = (token: number, name: string | readonly string[] = resource): Promise<void> =>
-    claimFence(database.pool, { resource: name, token });
+  async function claim(token: number, name: string | readonly string[] = resource): Promise<void> {
+    const client = await database.pool.connect();
+    try {
+      await client.query('BEGIN');
+      await claimFence(client, { resource: name, token });
+    } finally {
+      await client.query('COMMIT');
+      client.release();
+    }
+  }
+
+  it('refuses a pool', async () => {
+    await expect(claimFence(database.pool, { resource, token: NEW })).rejects.toThrow(PHRASES.noTransaction);
+  });
+
+  it.each([
+    ['that knows its status', {}],
+    ['of an older pg', { getTransactionStatus: undefined }],
+  ])('refuses a connection %s before `BEGIN`, and claims nothing', async (_, members) => {
+    const client = Object.assign(await database.pool.connect(), members);
+    try {
+      await expect(claimFence(client, { resource, token: NEW })).rejects.toThrow(PHRASES.noTransaction);
+      await client.query('BEGIN');
+      await claimFence(client, { resource, token: OLD });
+    } finally {
+      client.release(true);
+    }
+  });
 
   it('reads `[rows, metadata]`, which Sequelize returns', async () => {
     const db: SqlClient = {
@@ -106,11 +133,12 @@ describe('claimFence', () => {
   it('says how to create the table if it is missing', async () => {
     const client = await database.pool.connect();
     try {
-      await client.query('CREATE SCHEMA elsewhere; SET search_path = elsewhere');
+      await client.query('CREATE SCHEMA elsewhere; SET search_path = elsewhere; COMMIT; BEGIN');
       const refusal = claimFence(client, { resource, token: OLD });
       await expect(refusal).rejects.toThrow(LockOptionsError);
       await expect(refusal).rejects.toThrow(/^The database has no table fencing_tokens.*`fencingSchemaSql\(\)`/);
       await expect(refusal).rejects.toMatchObject({ cause: { code: '42P01' } });
+      await client.query('ROLLBACK; BEGIN');
       await client.query(fencingSchemaSql());
       await client.query(fencingSchemaSql());
       await claimFence(client, { resource, token: OLD });
@@ -159,7 +187,7 @@ describe('A claim in a transaction', () => {
     ['SERIALIZABLE', 'known'],
   ])('at %s, of a resource that is %s', (isolation, age) => {
     beforeEach(async () => {
-      if (age === 'known') await claimFence(database.pool, { resource, token: OLD - 1 });
+      if (age === 'known') await fencedTransaction(database.pool, { resource, token: OLD - 1 }, () => undefined);
     });
     const begin = (client: PoolClient): Promise<unknown> => client.query(`BEGIN ISOLATION LEVEL ${isolation}`);
     /** What a claim says that has waited for another to commit: at the higher levels that it must start over. */
@@ -224,7 +252,7 @@ describe('A claim in a transaction', () => {
   it.each(['REPEATABLE READ', 'SERIALIZABLE'])(
     'at %s fails if it comes after a read of data that has changed since',
     async (isolation) => {
-      await claimFence(database.pool, { resource, token: OLD });
+      await fencedTransaction(database.pool, { resource, token: OLD }, () => undefined);
       await second.query(`BEGIN ISOLATION LEVEL ${isolation}`);
       expect(await total(second)).toBe(0);
       await first.query('BEGIN');
