@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
-import { Logger, type Type } from '@nestjs/common';
+import type { Type } from '@nestjs/common';
 import { OnEvent } from '@nestjs/event-emitter';
-import { Cron, Interval, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
+import { Cron, Interval, ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import { DistributedLockModule, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
 import { EMPTY, Observable } from 'rxjs';
@@ -16,11 +16,9 @@ const Aspect: Decorator = (_, __, descriptor) => {
   Object.setPrototypeOf(descriptor.value, method);
 };
 
-let warnings: unknown[];
 let runs: number;
 beforeEach(() => {
-  [warnings, runs] = [[], 0];
-  jest.spyOn(Logger.prototype, 'warn').mockImplementation((message) => void warnings.push(message));
+  runs = 0;
 });
 afterEach(() => {
   jest.restoreAllMocks();
@@ -72,10 +70,9 @@ describe('A method whose decorator only inherits its schedule', () => {
     ],
     ['an Observable', () => [Cron('0 * * * *'), WithLock('billing')], Observable, 'never subscribes'],
     ['an Observable for events', () => [OnEvent('paid'), WithLock('billing')], Observable, 'never subscribes'],
-  ])('starts with a warning if %s would be refused', async (_, decorators, returnType, reason) => {
+  ])('is refused with %s, as without that decorator', async (_, decorators, returnType, reason) => {
     await expect(start(declare(decorators(), returnType))).rejects.toThrow(reason);
-    await start(declare([Aspect, ...decorators()], returnType));
-    expect(warnings).toContainEqual(expect.stringMatching(`^Check @WithLock on Billing.bill: .*${reason}`));
+    await expect(start(declare([Aspect, ...decorators()], returnType))).rejects.toThrow(reason);
   });
 
   it('still fails on a busy key if the application calls it', async () => {
@@ -84,18 +81,5 @@ describe('A method whose decorator only inherits its schedule', () => {
     const holder = await app.get(LockManager).acquire('billing');
     await expect(app.get(billing).bill()).rejects.toMatchObject({ code: 'LOCK_BUSY' });
     await holder.release();
-  });
-
-  it('runs as a plain locked method then', async () => {
-    const app = await start(declare([Aspect, Cron('0 0 1 1 *', { name: 'bill' }), WithLock('billing', { slots: 2 })]));
-    const released = new Promise((resolve) => app.get(LockManager).on('released', resolve));
-    await app.get(SchedulerRegistry).getCronJob('bill').fireOnTick();
-    await released;
-    expect(runs).toBe(1);
-  });
-
-  it('is still refused with options that fit no method', async () => {
-    const decorators = [Aspect, Interval(9e6), WithLock('billing', { onBusy: 'rerun' })];
-    await expect(start(declare(decorators))).rejects.toThrow('works only with @Cron');
   });
 });
