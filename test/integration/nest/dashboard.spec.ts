@@ -127,15 +127,6 @@ describe.each([
     expect(nonces.size).toBe(2);
   });
 
-  it.each([
-    ['events', true],
-    ['events?fields=current', false],
-  ])('streams %s with deprecated fields: %s', async (route, hasThem) => {
-    const stream = await UpdateStream.open(`${url}/look/${route}`, admin);
-    expect('set' in (await stream.until(({ full }) => full))).toBe(hasThem);
-    await stream.close();
-  });
-
   it('streams the held locks and their changes', async () => {
     await using first = await elsewhere.acquire('stream:1');
     const stream = await UpdateStream.open(`${url}/locks/events`, { ...admin, 'sec-fetch-site': 'same-origin' });

@@ -84,30 +84,6 @@ describe('LockMonitor', () => {
     expect(next).not.toHaveProperty('statistics');
   });
 
-  it('sends the deprecated fields only to the viewers that get all fields', async () => {
-    const lock = await elsewhere.acquire('a', { minHold: 2 });
-    await lock.release();
-    const pages = [await watch(), await watch()];
-    const program = new FakeResponse();
-    monitor.addViewer(program.asResponse, 'client', 'all');
-    const [{ server, changed, statistics }] = pages[1]!.updates;
-    expect(program.updates[0]).toMatchObject({
-      server,
-      changed,
-      statistics,
-      about: server,
-      readMs: 0,
-      set: [{ key: 'a', id: changed[0].holderId, endsAt: changed[0].expiresAt, kept: true }],
-      figures: { waits: statistics.waitHistogram, slots: statistics.intervals, labels: [], losses: [], lost: 0 },
-    });
-    await world.runtime.advance(3000);
-    expect(program.updates.find(({ gone }) => gone.length > 0)).toMatchObject({ gone: ['a'], holds: [{ key: 'a' }] });
-    listError = new LockUnavailableError('', [{ node: 'a:6379', reason: 'not connected' }]);
-    await world.runtime.advance(1000);
-    expect(program.updates.at(-1).trouble).toContain('not connected');
-    expect(pages.flatMap(({ updates }) => updates).filter((update) => 'set' in update)).toEqual([]);
-  });
-
   it('reads nothing without viewers, and once for all viewers', async () => {
     await world.runtime.advance(10_000);
     expect(listings).toBe(0);

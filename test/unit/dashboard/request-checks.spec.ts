@@ -68,6 +68,7 @@ describe('parseReleaseRequest', () => {
     [{ key: 'x'.repeat(513) }],
     [{ key: ['a'] }],
     [{ key: 'a', holderId: 5 }],
+    [{ key: 'a', id: 'abc' }],
   ])('refuses the body %j', (wrong) => {
     expect(statusOf({ headers, body: wrong })).toBe(400);
   });
@@ -107,7 +108,7 @@ describe('A request for scheduled times', () => {
     expect(parseJobRequest({ headers, body })).toEqual(body);
   });
 
-  it('ignores `scheduledAt` beside `at`, which the page adds for an instance of an earlier release', () => {
+  it('ignores `scheduledAt` beside `at`, which the page of 0.9.5 adds', () => {
     const request = { action: 'retry', name: 'Jobs.report', at: 1000 };
     expect(parseJobRequest({ headers, body: { ...request, scheduledAt: 1000 } })).toEqual(request);
   });
