@@ -99,7 +99,6 @@ groups:
           runbook: nestjs-fenced-lock/docs/runbook.md#lockleaderfailing
 
       # `catchUp` says that the owner of a job wants each run completed, so only such a job is critical.
-      # Earlier releases don't export `lock_catch_up`, and their jobs stay critical.
       - alert: LockJobOverdue
         expr: max by (job, lock_manager, lock_job) (lock_job_overdue{lock_catch_up!="false"}) == 1 or max by (job, lock_manager, lock_job) (lock_job_overdue_ratio{lock_catch_up!="false"}) == 1
         labels: { severity: critical }

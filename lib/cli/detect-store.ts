@@ -85,7 +85,7 @@ async function hasLockKeys(client: RedisClient, root: string, key: string): Prom
   for (const name of [protocolName(root), markerName(root), fenceName(key, root)]) {
     if (await client.eval("return redis.call('GET', KEYS[1])", 1, name)) return true;
   }
-  // Instances without a protocol version leave only the keys of their locks.
+  // A server that was cleared while instances were connected has only the keys of their locks.
   for (let scans = 0, cursor = '0'; scans < MAX_SCANS; scans++) {
     const [next, names] = (await client.scan!(cursor, 'MATCH', `${lockPattern(root, '')}:fence`, 'COUNT', '1000')) as [
       string,

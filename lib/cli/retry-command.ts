@@ -93,7 +93,7 @@ function warnOfRepeat(job: WatchedJob, at: Date, flags: string): string {
   // The runs of a loop are its calls, and a retry skips the completed ones.
   if (job.isLoop) return '';
   const outcome = outcomeOf(job.record, Number(at));
-  // Only the history has the runs of an earlier release.
+  // The history can reach further back than the outcomes.
   const isCompleted =
     outcome === 'done' ||
     job.runs.some(({ scheduledAt, result }) => result === 'done' && Number(scheduledAt) === Number(at));

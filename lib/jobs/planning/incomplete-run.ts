@@ -292,14 +292,14 @@ function isWorthRetrying(record: JobRecord, time: number, now: number): boolean 
 
 /**
  * Whether a retry has come through the loop without repeating the failures that are left. Either the loop does not make
- * these calls any more, or an earlier release has made them, whose marks don't tell a failure from a success.
+ * these calls any more, or their marks don't tell a failure from a success.
  */
 export function hasUnreachedCalls(record: JobRecord, time: number): boolean {
   const { decision, times } = record;
   const loop = findTime(record, time);
   if (decision?.kind !== 'retry' || decision.time !== time || loop?.type !== 'loop') return false;
   const open = times.filter((entry) => entry.time === time && entry.state !== 'done');
-  // A later execution proves nothing, because an earlier release does not continue an interrupted retry.
+  // A later execution proves nothing, because it may not have continued an interrupted retry.
   const retry = decision.afterToken + 1;
   return loop.executions === retry && open.length > 0 && open.every(({ executions }) => executions < retry);
 }

@@ -40,7 +40,7 @@ function withoutDecisions(record: JobRecord): JobRecord {
 export function findTimeToResolve(record: JobRecord, span: Span, now: number): number | undefined {
   const latest = latestUndecidedTime(record, now);
   if (latest !== undefined && contains(span, spanAt(latest))) return latest;
-  // The ledger takes the times of a longer span. A single entry gets a decision, which earlier releases follow too.
+  // The ledger takes the times of a longer span. A single entry gets a decision.
   if (!currentScheduleOf(record).catchesUpAll || span.first < span.last) return undefined;
   return owedEntries(record, now).find(
     (entry) => entry.time === span.first && findRetry(record, entry, now) === 'catchUp',

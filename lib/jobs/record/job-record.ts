@@ -8,7 +8,7 @@ import type { RunEntry, TimeEntry } from './time-entry.js';
 /*
  * The record lists the runs that a job still owes. Instances change it without a lock: each one appends its whole copy to a log,
  * and readers merge all copies. The merge gives the same result in any order, unless a job was registered three times.
- * It also combines the nodes of a quorum, the history of an earlier release, and what an instance knows after the store
+ * It also combines the nodes of a quorum, what only the history shows, and what an instance knows after the store
  * has gone back to a snapshot.
  *
  * All times are in ms since 1970. `at`, `since` and `seenAt` are on the clock of the store.
@@ -142,7 +142,6 @@ export interface JobRecord {
   /** When an operator removed the job. Earlier facts are ignored. */
   readonly forgottenAt: number;
   readonly success?: { readonly at: number; readonly overdueAt?: number | undefined } | undefined;
-  /** Not a part of `success`, which earlier releases replace with their own copy. */
   readonly durations?: RunDurations | undefined;
   /** The last decision of an operator. */
   readonly decision?: Decision | undefined;

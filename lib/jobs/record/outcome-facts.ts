@@ -40,7 +40,6 @@ export function toOutcomes(record: JobRecord, copies: readonly Outcomes[], keptF
   const entries = record.times.filter(
     ({ time }) => time < keptFrom || notDone.some((span) => contains(span, spanAt(time))),
   );
-  // Earlier releases record requests, decisions and pauses too.
   const spans = [...toEntrySpans(record, entries, keptFrom), ...findRequestSpans(record), ...findDecidedSpans(record)];
   const severalKeysUntil = findTimeWithSeveralKeys(record);
   return mergeOutcomes(
@@ -71,7 +70,7 @@ export function toSpansOfDroppedEntries(
 export function findOutcomes(record: JobRecord): OutcomeSpan[] {
   if (!keepsOutcomes(record)) return [];
   const stored = record.outcomes?.spans ?? [];
-  // The ledger reaches further back, and also has the times that an earlier release has given up.
+  // The ledger reaches further back.
   const givenUp = findGivenUpSpans(record).filter((span) => !stored.some((other) => overlaps(span, other)));
   return overlay([...stored, ...toEntrySpans(record, record.times, 0), ...givenUp], new Scopes(record.schedules));
 }

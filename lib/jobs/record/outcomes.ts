@@ -5,7 +5,7 @@ import type { Span } from './span.js';
  * `--if-incomplete` read them. They decide neither what `catchUp` starts, nor what the health check says.
  *
  * An instance moves `nextAt` past a scheduled time only together with an outcome or an entry for that time. So if a past
- * time has neither, its result is unknown: an earlier release has handled it, the job was off, or it is too old.
+ * time has neither, its result is unknown: the job was off, or the time is older than the outcomes.
  */
 
 /**
@@ -43,7 +43,7 @@ export interface OutcomeSpan extends Span {
   readonly hasMore?: boolean | undefined;
   /** A warning has named these times. */
   readonly isNamed?: boolean | undefined;
-  /** The span speaks only for the times of these schedules. 0.8.0 drops this field, so its spans speak for each moment. */
+  /** The span speaks only for the times of these schedules. Without it, the span speaks for each moment. */
   readonly scope?: string | undefined;
 }
 

@@ -180,7 +180,7 @@ interface Registration {
 
 function mergeCopiesOfSchedule(copies: readonly RecordedSchedule[]): Registration {
   const lastRun = Math.max(...copies.map((copy) => copy.lastRun ?? 0)) || undefined;
-  // Only the first registration sets this field, and earlier releases drop it.
+  // Only the first registration sets this field.
   const knownSince = latestOf(copies.filter((copy) => copy.knownSince !== undefined))?.knownSince;
   return withEarlierRegistrations({ ...latestOf(copies)!, lastRun, knownSince }, copies);
 }
@@ -213,12 +213,7 @@ function mergeRequests(
   scopes: Scopes,
 ): RequestedRun[] | undefined {
   if (copies.length === 0) return undefined;
-  // An earlier release drops `ifIncomplete` from its copy.
-  const rankOf = ({ requestedAt, state, ifIncomplete }: RequestedRun): number[] => [
-    requestedAt,
-    REQUEST_STATES.indexOf(state),
-    Number(ifIncomplete ?? 0),
-  ];
+  const rankOf = ({ requestedAt, state }: RequestedRun): number[] => [requestedAt, REQUEST_STATES.indexOf(state)];
   return groupBy(copies, ({ time }) => String(time))
     .map((same) => highest(same, rankOf)!)
     .map((request) => (isAnswered(request, times, outcomes, scopes) ? { ...request, state: 'done' as const } : request))

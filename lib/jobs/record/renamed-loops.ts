@@ -25,7 +25,7 @@ function isSuccessor(record: JobRecord, old: JobRecord): boolean {
   const { label } = record;
   const { text, seenAt, nextAt = Infinity, catchesUpAll } = currentScheduleOf(old);
   const schedule = currentScheduleOf(record);
-  // Earlier releases store no `knownSince`. `since` can't replace it, because a pause moves that on.
+  // `since` can't replace a missing `knownSince`, because a pause moves that on.
   const { since, lastRun = 0, knownSince = 0 } = schedule;
   return (
     label.id === old.label.id &&

@@ -94,7 +94,7 @@ export function withStoredSpelling({ schedules }: JobRecord, own: JobSchedule): 
   return stored && !isSameSchedule(stored, own) ? { ...own, text: stored.text, zone: stored.zone! } : own;
 }
 
-/** 0.9.0 has read a zone such as `+0800` as minutes. Its next time shows that, and must not become one of this schedule. */
+/** A stored next time that this schedule lacks shows another reading of the text or the zone, and must not be taken over. */
 function isOtherSpelling(own: JobSchedule, stored: RecordedSchedule): boolean {
   const { nextAt } = stored;
   if (!readSchedule(own, stored)?.hasSameTimes) return false;

@@ -34,7 +34,7 @@ export class FailedCalls {
     private readonly loop: LoopExecution,
   ) {}
 
-  /** Whether this call has had a final error. For a call of an earlier release, only the record can say so. Never rejects. */
+  /** Whether this call has had a final error. Without its mark, only the record can say so. Never rejects. */
   async hasFailed(key: string, failureMark: string): Promise<boolean> {
     const failures = findFailedCalls(this.jobs.records.of(this.loop.own.job).record, this.loop.time);
     return failures.some((call) => call.key === key) || this.#hasMark(key, failureMark);

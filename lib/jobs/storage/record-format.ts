@@ -22,14 +22,14 @@ import { isTime, LONGEST_ENTRY } from './job-events.js';
 import { fromStoredEntry, toStoredEntry, type StoredEntry } from './stored-entry.js';
 
 /*
- * A record is stored in the log `<record id> record`, which earlier releases skip. An entry is a JSON array of items, and
+ * A record is stored in the log `<record id> record`. An entry is a JSON array of items, and
  * an item is an array with its type and its fields, in the order of the tables below. A large record takes several
  * entries. Readers skip items of other types and further fields, so new ones can be added at the end.
  *
- * But a release that rewrites a record drops what it has skipped. So the ledger has a log of its own, `<record id> ledger`,
- * in the same format. Only a job with runs that were given up or resolved has this log. For the same reason, the retries
- * of ranges are in `<record id> series`. The outcomes are in the record, because each run changes them, and because they
- * are out of date once such a release has run the job.
+ * But an instance that rewrites a record drops what it has skipped, so a fact that must survive a rollback needs a log of
+ * its own. The ledger is in `<record id> ledger`, in the same format, and the retries of ranges are in
+ * `<record id> series`. Only a job that has such facts has these logs. The outcomes are in the record, because each run
+ * changes them.
  */
 
 type Check = (value: unknown) => boolean;

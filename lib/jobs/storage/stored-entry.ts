@@ -13,7 +13,7 @@ import {
 export interface StoredEntry extends EntryBase {
   readonly state: RunState;
   readonly handovers: number;
-  /** The result of `orderOf`, by which each release merges entries. */
+  /** The result of `orderOf`, by which entries are merged. */
   readonly token: number;
   readonly key?: string | undefined;
   readonly firstKey?: string | undefined;

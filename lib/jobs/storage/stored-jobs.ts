@@ -10,14 +10,15 @@ import {
   type ScheduleName,
 } from '../record/job-record.js';
 import { merge } from '../record/record-merge.js';
-import { importHistory } from './earlier-releases.js';
-import { compareEvents, keyOf, readEvents, type JobEvent, type JobEvents, type StoredEvent } from './job-events.js';
+import { compareEvents, keyOf, readEvents, type JobEvents, type StoredEvent } from './job-events.js';
+import { findEventsOfVariant, findMissingIds, type Identity } from './old-formats/event-owners.js';
+import { importHistory } from './old-formats/history-import.js';
 import { decodeRecord, isRecordLog, ledgerLogOf, rangeRetryLogOf } from './record-format.js';
 import { inSlices } from './slices.js';
 
 /** The data that the logs have about one job. */
 export interface StoredJob {
-  /** Includes the records of its former ids, and the history of earlier releases. */
+  /** Includes the records of its former ids, and what only its events show. */
   readonly record: JobRecord;
   /** The records that the store has for it. */
   readonly copies: readonly JobRecord[];
@@ -32,8 +33,7 @@ export interface ExpectedJob {
 }
 
 /** The fields that identify the job of an event, of a record, or of a job of this instance. */
-type Trace = Pick<JobEvent, 'id' | 'key' | 'schedule' | 'mode' | 'run'> & {
-  readonly name: string;
+type Trace = Identity & {
   readonly event?: StoredEvent;
   readonly copy?: JobRecord;
   readonly expected?: ExpectedJob;
@@ -100,11 +100,7 @@ function toStoredJob(traces: readonly Trace[], now: number): StoredJob {
   const found = expected?.job ?? copies[0]?.label ?? labelOf(all);
   const hasChangingKey = copies.some(({ label }) => label.hasChangingKey);
   const stored = merge(emptyRecord(hasChangingKey ? { ...found, variant: undefined } : found), copies, now);
-  const forgetting = all.findLastIndex(({ type }) => type === 'forgotten');
-  // Without a record, the history of any release is all that is left.
-  const unrecorded = all.slice(Math.max(0, forgetting)).filter(({ recorded }) => !recorded || copies.length === 0);
-  const schedules = [...(expected ? [expected.schedule] : []), ...stored.schedules];
-  const imported = unrecorded.length > 0 ? [importHistory(unrecorded, stored, schedules, now)] : [];
+  const imported = importHistory(all, stored, copies.length > 0, expected?.schedule, now);
   return { record: merge(stored, imported, now), copies, events: all };
 }
 
@@ -113,7 +109,6 @@ function labelOf(events: JobEvents): JobLabel {
   return { id, variant, name, kind: isJobKind(mode) ? mode : 'cron', key: events.map(keyOf).findLast(Boolean) };
 }
 
-/** Earlier releases know no variants, so the key or the schedule of an event shows to which one it belongs. */
 function splitByVariant(family: readonly Trace[]): Trace[][] {
   if (family.some(({ copy, expected }) => (copy?.label ?? expected?.job)?.hasChangingKey)) return [[...family]];
   const variantOf = ({ event, copy, expected }: Trace): string | undefined =>
@@ -121,19 +116,8 @@ function splitByVariant(family: readonly Trace[]): Trace[][] {
   const plain = family.filter((trace) => variantOf(trace) === undefined);
   const withVariant = family.filter((trace) => variantOf(trace) !== undefined);
   if (withVariant.length === 0) return [plain];
-  const earlier = plain.filter(({ event }) => event && !event.recorded);
-  const keys = new Set(earlier.map(keyOf).filter(Boolean));
-  const assigned = new Set<Trace>();
-  const variants = groupBy(withVariant, variantOf).map((traces) => {
-    const [{ mode, schedule }] = traces as [Trace];
-    const key = traces.map(keyOf).find(Boolean);
-    const hasAllKeys = [...keys].every((each) => each === key);
-    const own = earlier.filter((trace) =>
-      mode === 'called' ? trace.schedule === schedule : hasAllKeys || keyOf(trace) === key,
-    );
-    for (const trace of own) assigned.add(trace);
-    return [...traces, ...own];
-  });
+  const variants = groupBy(withVariant, variantOf).map((traces) => [...traces, ...findEventsOfVariant(plain, traces)]);
+  const assigned = new Set(variants.flat());
   const rest = plain.filter((trace) => !assigned.has(trace));
   return rest.some(({ event }) => !event || event.run) ? [...variants, rest] : variants;
 }
@@ -156,31 +140,23 @@ function groupById(traces: readonly Trace[]): Trace[][] {
   const earlierIds = new Map<string, string>();
   const firstId = (id: string): string => (earlierIds.has(id) ? firstId(earlierIds.get(id)!) : id);
   const sharedIds = findSharedIds(traces);
-  const idsByTrait = new Map<string, string>();
-  const found: [id: string, trace: Trace][] = [];
-  // Runs come before other events without an id, because only their key reveals a job that has another name now.
-  const rank = ({ id, run }: Trace): number => (id ? 0 : run ? 1 : 2);
-  for (const trace of traces.toSorted((one, other) => rank(one) - rank(other))) {
-    const { name, schedule, mode } = trace;
-    const key = keyOf(trace);
-    const [exact, ...withKey] = [
-      [name, key, schedule],
-      [name, key, ''],
-      ['', key, schedule],
-    ].map((trait) => trait.join('\n')) as [string, ...string[]];
-    const [withoutKey, anyKey] = [[`${name}\n\n${schedule}`, name], `${name}\n*`];
-    const traits = key === '' ? withoutKey : [exact, ...withKey, anyKey];
-    const id = trace.id ?? traits.map((trait) => idsByTrait.get(trait)).find(Boolean);
+  const idsByIdentity = new Map<string, string>();
+  const identified = traces.filter(({ id }) => id);
+  for (const trace of identified) {
+    const { name, schedule } = trace;
+    const [id, key] = [trace.id!, keyOf(trace)];
+    if (key === '') continue;
     // The id changes if the job gets a name in `@Cron`, or another job gets its key.
-    const sameJob = trace.id && key !== '' ? idsByTrait.get(exact) : undefined;
+    const sameJob = idsByIdentity.get(`${name}\n${key}\n${schedule}`);
     const isContinued = sameJob !== undefined && !sharedIds.has(sameJob) && !sharedIds.has(id);
-    if (isContinued && firstId(sameJob) !== firstId(id!)) earlierIds.set(firstId(id!), firstId(sameJob));
-    for (const trait of id ? [exact, ...withKey, ...withoutKey, ...(mode === 'called' ? [anyKey] : [])] : []) {
-      if (!idsByTrait.has(trait)) idsByTrait.set(trait, id!);
+    if (isContinued && firstId(sameJob) !== firstId(id)) earlierIds.set(firstId(id), firstId(sameJob));
+    // A record can lack a schedule.
+    for (const identity of [`${name}\n${key}\n${schedule}`, `${name}\n${key}\n`]) {
+      if (!idsByIdentity.has(identity)) idsByIdentity.set(identity, id);
     }
-    found.push([id ?? shortHash(name), trace]);
   }
-  return groupBy(found, ([id]) => firstId(id)).map((job) => job.map(([, trace]) => trace));
+  const missingIds = findMissingIds(traces);
+  return groupBy([...identified, ...missingIds.keys()], (trace) => firstId(missingIds.get(trace) ?? trace.id!));
 }
 
 /** Returns the ids of all records that a job has in the store, and the one that it has now. */

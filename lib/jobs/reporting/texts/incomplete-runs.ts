@@ -46,7 +46,7 @@ export function explainIncomplete(job: ReportedJob): string {
   const cause = explainCause(job, incomplete!) + describeOtherCalls(job, incomplete!, hasUnnamedCalls);
   if (blockedBy) return `${cause} ${OBSTACLES[blockedBy]}${blockedBy === 'hanging' ? describeLostAttempts(job) : ''}`;
   if (job.hasUnreachedCalls)
-    return `${cause} The retry has left out calls that the job does not make any more, or that an earlier release of nestjs-fenced-lock has made.`;
+    return `${cause} The retry has left out calls that the job does not make any more, or whose result is unknown.`;
   if (keyResult !== undefined && !hasJob && !incomplete!.resolveOnly && !incomplete!.harmless)
     return `${cause} ${describeKeyCondition(keyResult)}`;
   if (retry === 'catchUp' && result === 'failed' && !isLoopInterrupted(job))

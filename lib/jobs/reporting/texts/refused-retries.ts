@@ -15,7 +15,7 @@ export const UNCOUNTED_RETRY =
   'only an instance that has the job can find the first open run of this range. Try again in a few seconds, or give the time with `--at` or `{ at }`.';
 
 export const UNKNOWN_RETRY =
-  'it is unknown whether a run has completed this time. It is too old, its schedule was off or not deployed yet, an earlier release has handled it or has had the job since, or the lock store has lost data or could not record runs. Look at your own data. If the work is not done, ask again without `--if-incomplete` or `ifIncomplete`.';
+  'it is unknown whether a run has completed this time. It is too old, its schedule was off or not deployed yet, or the lock store has lost data or could not record runs. Look at your own data. If the work is not done, ask again without `--if-incomplete` or `ifIncomplete`.';
 
 export function describeRefusedRetry({ isLoop }: Attention): string {
   const rule = isLoop

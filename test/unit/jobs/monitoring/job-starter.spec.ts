@@ -54,14 +54,15 @@ describe('A repetition by the monitor', () => {
     expect(starts).toEqual([]);
   });
 
-  it('does not start if the mark of its attempt shows that the lock is lost', async () => {
+  it('does not start if it loses its lock while its start is stored', async () => {
     const store = await catchUpSlowly({});
-    store.fail('markDone', 'hang');
+    const writes = store.calls.appendToLog;
+    store.fail('appendToLog', 'hang');
     store.heal('acquire');
-    await passUntil(() => store.calls.markDone > 0);
+    await passUntil(() => store.calls.appendToLog > writes);
     await world.operator.forceRelease(KEY);
     store.fail('acquire', 'hang');
-    store.heal('markDone');
+    store.heal('appendToLog');
     await pass(1000);
     expect(starts).toEqual([]);
   });

@@ -79,10 +79,10 @@ describe('The start of a run', () => {
     expect(await incomplete()).toBeUndefined();
   });
 
-  it('must be counted before it is caught up', async () => {
+  it('must be stored before it is caught up', async () => {
     const { store } = await start(CATCH_UP, workUntilAborted);
     await pass(11_000);
-    store.fail('markDone', 'reject');
+    store.fail('appendToLog', 'reject');
     await world.operator.forceRelease(KEY);
     await pass(10_000);
     expect(starts).toEqual([DUE]);
@@ -97,13 +97,13 @@ describe('The start of a run', () => {
     expect(starts).toEqual([DUE]);
   });
 
-  it('is not caught up if a holder with `minHold` may have made it without a record', async () => {
+  it('is caught up after the `minHold` of another caller', async () => {
     const options = { minHold: '5s' } as const;
     await start({ ...CATCH_UP, ...options });
     await pass(9900);
     await world.operator.withLock(KEY, options, () => undefined);
-    await pass(15_000);
-    expect([starts, (await incomplete())?.result]).toEqual([[], 'missed']);
+    await pass(75_000);
+    expect([starts, await incomplete()]).toEqual([[DUE], undefined]);
   });
 
   it('is not skipped for a holder that has its key only for a moment, as to check a mark', async () => {

@@ -1,8 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import type { Type } from '@nestjs/common';
-import { LockManager, type LockStore } from 'nestjs-fenced-lock';
 import { toJobRow } from '../../../../../lib/dashboard/job-row.js';
-import { withMethods } from '../../../../support/locks/manual-locks.js';
 import { PHRASES } from '../../../../support/phrases.js';
 import { MONTHLY, pass } from '../../../../support/locks/job-application.js';
 import {
@@ -214,17 +212,6 @@ export function stoppedJobs(): void {
     expect(work.done).toEqual(['0', '20']);
   });
 
-  it('updating the instances that ignore a pause', async () => {
-    const earlier = await start(cronJob(EACH_MINUTE), { store: asEarlierRelease(world.memory) });
-    await passUntil(5000);
-    const operator = new LockManager(world.memory, { log: { warn: (line) => void world.lines.push(line) } });
-    await operator.pauseJob(NAME);
-    readLog('ignore the pause');
-    await stopAll(earlier);
-    await expectEnd(await start(cronJob(EACH_MINUTE)));
-    expect(work.done).toEqual(['0']);
-  });
-
   it('a retry just after --resume, when no instance has noticed the end of the pause yet', async () => {
     work.isBroken = true;
     const instance = await start(cronJob(MONTHLY));
@@ -240,19 +227,5 @@ export function stoppedJobs(): void {
     await pass(60_000);
     await expectEnd(instance);
     expect(work.done).toEqual(['0']);
-  });
-
-  it('a pause, whose answer mentions no earlier release if none has run the job', async () => {
-    const instance = await start(cronJob(EACH_MINUTE));
-    await passUntil(5000);
-    expect(await readCommand('Paused.', 'jobs', NAME, '--pause')).not.toContain('ignore the pause');
-    await expectEnd(instance);
-  });
-}
-
-/** Earlier releases write the history without the field `recorded`. */
-function asEarlierRelease(store: LockStore): LockStore {
-  return withMethods(store, {
-    appendToLog: (log, entry, ...rest) => store.appendToLog!(log, entry.replace('"recorded":true,', ''), ...rest),
   });
 }

@@ -1,6 +1,6 @@
-import { DEFAULT_ATTEMPTS } from '../catch-up.options.js';
-import { holderOf } from '../job-identity.js';
-import { JOB_KINDS, RUN_LEASE_MS } from '../job-kind.js';
+import { DEFAULT_ATTEMPTS } from '../../catch-up.options.js';
+import { holderOf } from '../../job-identity.js';
+import { JOB_KINDS, RUN_LEASE_MS } from '../../job-kind.js';
 import {
   CLOCK_TOLERANCE_MS,
   scheduleIdOf,
@@ -8,8 +8,8 @@ import {
   type RecordedSchedule,
   type RecordPart,
   type ScheduleName,
-} from '../record/job-record.js';
-import { lockKeyOf } from '../record/time-entry.js';
+} from '../../record/job-record.js';
+import { lockKeyOf } from '../../record/time-entry.js';
 import {
   keyOf,
   runsOf,
@@ -19,28 +19,64 @@ import {
   type JobNote,
   type RunEvent,
   type StoredEvent,
-} from './job-events.js';
-import { fromStoredEntry, type StoredEntry } from './stored-entry.js';
+} from '../job-events.js';
+import { fromStoredEntry, type StoredEntry } from '../stored-entry.js';
 
 /*
- * Earlier releases can run beside this one, or again after a rollback. They are named by what they store about jobs:
- * - The unversioned format has nothing. Its jobs rely on `minHold`.
+ * This folder converts what releases before the archive have stored about jobs:
  * - The name format (protocol 1) has marks and a history, both by the name of the job.
- * - The id format adds the ids of jobs, notes, and a mark for each attempt.
- * - The record format adds the record, and is the current one.
+ * - The id format adds the ids of jobs, and notes.
+ * - The record format adds the record, but keeps the history in the shared logs.
+ *
+ * A store without an archive can't remove entries, so each read imports their events again until they expire. The import
+ * also rebuilds a record that such a store has lost.
  */
 
 /**
- * Returns what these events add to the record: the schedules, the last decision, the latest time, and the times that the
- * record has.
- * @param known schedules with their time zones, which the name format does not record
+ * The old formats have further kinds of notes:
+ * - `heartbeat`, `finished`, `interrupted`: a loop still runs, has ended, or was cut off by a shutdown.
+ * - `omitted`: a loop has skipped its call with the key of the event, and has found no mark for it.
+ * - `due`, `called`: the time has passed, or a job has called the method for it.
+ * - `unclear`: a process held the key that may have run the job without a trace.
+ * - `exhausted`: all automatic attempts are used.
+ * - `retry`, `resolved`: the decision of an operator.
+ */
+type NoteKind =
+  | JobNote['kind']
+  | 'heartbeat'
+  | 'finished'
+  | 'interrupted'
+  | 'omitted'
+  | 'due'
+  | 'called'
+  | 'unclear'
+  | 'exhausted'
+  | 'retry'
+  | 'resolved';
+
+/**
+ * Returns what the events add to the record.
+ * @param isStored false if the store has no record of the job. Its history is then all that is left.
+ * @param own the schedule of the job on this instance
  */
 export function importHistory(
   all: JobEvents,
   record: JobRecord,
-  known: readonly ScheduleName[],
+  isStored: boolean,
+  own: ScheduleName | undefined,
   now: number,
-): RecordPart {
+): RecordPart[] {
+  const forgetting = all.findLastIndex(({ type }) => type === 'forgotten');
+  const unrecorded = all.slice(Math.max(0, forgetting)).filter(({ recorded }) => !recorded || !isStored);
+  const schedules = [...(own ? [own] : []), ...record.schedules];
+  return unrecorded.length > 0 ? [importEvents(unrecorded, record, schedules, now)] : [];
+}
+
+/**
+ * Returns the schedules, the last decision, the latest time, and the times that the record has.
+ * @param known schedules with their time zones, which the name format does not record
+ */
+function importEvents(all: JobEvents, record: JobRecord, known: readonly ScheduleName[], now: number): RecordPart {
   const zones = [...known, ...all.map(({ schedule, zone }) => ({ text: schedule, zone }))];
   const events = all
     .filter(({ type, at }) => type !== 'forgotten' && at <= now + CLOCK_TOLERANCE_MS)
@@ -53,7 +89,7 @@ export function importHistory(
   const { kind } = record.label;
   const times = new Set([...findLatestTime(events), ...record.times.map(({ time }) => time)]);
   const success = events.findLast(({ type, note }) => type === 'done' || note?.kind === 'unneeded');
-  const decision = events.findLast(({ note }) => note?.kind === 'retry' || note?.kind === 'resolved');
+  const decision = events.findLast((event) => isNote(event, 'retry', 'resolved'));
   return {
     forgottenAt,
     schedules: importSchedules(events),
@@ -62,7 +98,7 @@ export function importHistory(
       .map((entry) => fromStoredEntry(entry, kind)),
     success: success && { at: success.at, overdueAt: success.overdueAt },
     decision: decision && {
-      kind: decision.note!.kind as 'retry' | 'resolved',
+      kind: isNote(decision, 'retry') ? 'retry' : 'resolved',
       time: decision.note!.scheduledAt,
       afterToken: decision.note!.afterToken ?? 0,
       at: decision.at,
@@ -71,8 +107,12 @@ export function importHistory(
 }
 
 /** Whether the job has to start at `nextAt` of this event. Notes that don't come from a tick can be written at any time. */
-function announcesNextTime({ note }: JobEvent): boolean {
-  return !note || note.kind === 'called' || note.kind === 'unneeded';
+function announcesNextTime(event: JobEvent): boolean {
+  return !event.note || isNote(event, 'called', 'unneeded');
+}
+
+function isNote({ note }: JobEvent, ...kinds: NoteKind[]): boolean {
+  return note !== undefined && kinds.includes(note.kind);
 }
 
 /** In the format of the history, the schedule of an interval is `every <duration>`. */
@@ -112,8 +152,8 @@ function findLatestTime(events: JobEvents): number[] {
   return times.length > 0 ? [Math.max(...times)] : [];
 }
 
-function notesOf(events: JobEvents, time: number, ...kinds: JobNote['kind'][]): StoredEvent[] {
-  return events.filter(({ note }) => note?.scheduledAt === time && kinds.includes(note.kind));
+function notesOf(events: JobEvents, time: number, ...kinds: NoteKind[]): StoredEvent[] {
+  return events.filter((event) => event.note?.scheduledAt === time && isNote(event, ...kinds));
 }
 
 function importRun(events: JobEvents, time: number): StoredEntry[] {
@@ -124,7 +164,7 @@ function importRun(events: JobEvents, time: number): StoredEntry[] {
   const isExhausted = notesOf(events, time, 'exhausted').length > 0;
   const executions = Math.max(entry.executions, isExhausted ? DEFAULT_ATTEMPTS : 0);
   const hasFailed = runs.some((run) => run !== last && run.type === 'failed') || undefined;
-  // These releases repeat a run with the key that the function returns by then.
+  // These formats repeat a run with the key that the function returns by then.
   const firstKey = entry.executions > 1 && runs[0]!.run.key !== last.run.key ? runs[0]!.run.key : undefined;
   return [{ ...entry, executions, hasFailed, firstKey }];
 }
@@ -148,7 +188,7 @@ function toEntry(event: RunEvent): StoredEntry {
 function importTimeWithoutRun(events: JobEvents, time: number): StoredEntry[] {
   const note = events.findLast((event) => event.note?.scheduledAt === time);
   const source = note ?? events.findLast((event) => event.nextAt === time && event.at < time);
-  // The schedule still has this time as its next one, or an instance of this release has taken over since.
+  // The schedule still has this time as its next one, or the record has taken over since.
   if (!source || (!note && !events.some(({ at }) => at > time))) return [];
   const entry = { time, at: source.at, schedule: scheduleOf(source), executions: 0, handovers: 0, token: 0 };
   if (notesOf(events, time, 'unneeded', 'marked').length > 0) return [{ ...entry, state: 'done', executions: 1 }];
@@ -182,6 +222,6 @@ function importCalls(events: JobEvents, time: number, record: JobRecord): Stored
   );
   if (!lastSign || notesOf(events, time, 'finished').length > 0)
     return [{ ...base, state: 'done' }, ...problems, ...ends];
-  const aliveUntil = lastSign.at + (lastSign.note!.kind === 'heartbeat' ? RUN_LEASE_MS : 0);
+  const aliveUntil = lastSign.at + (isNote(lastSign, 'heartbeat') ? RUN_LEASE_MS : 0);
   return [{ ...base, at: lastSign.at, state: 'running', aliveUntil }, ...problems, ...ends];
 }
