@@ -24,8 +24,7 @@ type MarkSettings = Pick<LockSettings, 'ttlMs' | 'usesFirstKeyOnly'>;
  * confirmed the mark. The next holder looks for the mark after it has acquired the key. So it can't miss the mark.
  *
  * All marks are stored under the first key of the lock:
- * - The plain mark has the name of the work. Earlier releases write and read only this one, so without the others it
- *   counts for all sets of keys.
+ * - The plain mark has the name of the work. Without the others, it counts for all sets of keys.
  * - The exact mark names the work and all its keys.
  * - The mark `several` says that the plain mark comes from a lock on several keys, which has an exact one.
  *

@@ -23,7 +23,7 @@ interface LockRecord {
   readonly token: number;
   /** The owner has released the key, which stays taken until this time, in ms since 1970. */
   readonly keptUntil?: number;
-  /** The same time, as etcd counts it. Earlier releases don't write it. */
+  /** The same time, as etcd counts it. */
   readonly leaseAtEnd?: LeaseMoment;
 }
 

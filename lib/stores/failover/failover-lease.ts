@@ -44,7 +44,7 @@ export class FailoverLease {
     return this.#coveredTtlMs;
   }
 
-  /** Whether the other instances would wait for a lock with this ttl. Those of earlier releases only know the record. */
+  /** Whether the other instances would wait for a lock with this ttl. If its registration is lost, they know only the record. */
   covers(ttlMs: number): boolean {
     return ttlMs <= (this.record?.ttlMs ?? 0) && (ttlMs <= this.#coveredTtlMs || this.ignoresLease);
   }

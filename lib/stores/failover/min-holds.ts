@@ -80,7 +80,7 @@ export class MinHolds {
     );
   }
 
-  /** Copies the loaded keys, one at a time. An instance of an earlier release that starts later may ask only Redis. */
+  /** Copies the loaded keys, one at a time. With the policy 'available', an instance can ask Redis alone. */
   async copyToRedis(): Promise<void> {
     const keys = this.#onlyOnPostgres;
     for (const key of keys) {

@@ -14,7 +14,7 @@ const EXPIRES_AT = 'nestjs-fenced-lock/expires-at';
 
 /**
  * Stores JSON values that expire. They are annotations of `Lease` objects, because the role allows no other kind. The
- * objects lack the label of locks, so watches don't report them, and earlier releases don't delete them as unused.
+ * objects lack the label of locks, so watches don't report them, and they are not deleted as unused locks.
  */
 export class RecordClient<T> {
   readonly #label: string;

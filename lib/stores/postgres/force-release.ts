@@ -121,7 +121,7 @@ export async function forceRelease(
 function describeUnresponsive({ pid, role, owner }: Row): string {
   return (
     `session ${pid} of role ${role} does not release it (last known owner: ${owner ?? 'none'}). Its process may be ` +
-    'frozen or disconnected, or run an older version of this module, or the session took the advisory lock without this ' +
+    'frozen or disconnected, or the session took the advisory lock without this ' +
     `module. \`select pg_terminate_backend(${pid})\` ends the session and releases all its locks`
   );
 }

@@ -38,8 +38,7 @@ export interface LockUse {
  * `-slots4` at the end for a `LockUse`. The part before the slash identifies the manager. It contains neither spaces nor
  * slashes.
  *
- * If the lock is renewed, `0<ttl in ms>r` stands before the number. Earlier releases read it as a part of the number,
- * and none of their own numbers continues after a leading 0.
+ * If the lock is renewed, `0<ttl in ms>r` stands before the number. No number continues after a leading 0.
  */
 export class Owners {
   readonly #manager: string;

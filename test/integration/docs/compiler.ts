@@ -23,7 +23,7 @@ export function typeErrors(files: readonly string[], paths: Record<string, strin
   });
 }
 
-/** Returns the property names of types that this file exports, including inherited ones, without deprecated ones. */
+/** Returns the property names of types that this file exports, including inherited ones. */
 export function propertiesOf(file: string, ...types: string[]): string[] {
   const path = join(root, file);
   const program = programOf(path);
@@ -33,10 +33,7 @@ export function propertiesOf(file: string, ...types: string[]): string[] {
     const symbol = exported.find(({ name }) => name === type);
     if (!symbol) throw new Error(`${file} does not export ${type}`);
     const original = symbol.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(symbol) : symbol;
-    return checker
-      .getPropertiesOfType(checker.getDeclaredTypeOfSymbol(original))
-      .filter((property) => !property.getJsDocTags().some(({ name }) => name === 'deprecated'))
-      .map(({ name }) => name);
+    return checker.getPropertiesOfType(checker.getDeclaredTypeOfSymbol(original)).map(({ name }) => name);
   });
   return [...new Set(names)];
 }

@@ -139,17 +139,6 @@ describe.each([
     expect(await a.registerServers!('a', [])).toEqual(servers);
   });
 
-  it('finds running instances that have registered nothing', async () => {
-    expect(await a.hasUnguardedInstances!()).toBe(true);
-    await database.ageReports(2);
-    await a.registerGracePeriod!('a', TTL_MS);
-    await to();
-    expect(await a.hasUnguardedInstances!()).toBe(false);
-    await b.sendReport(report('b'));
-    await b.registerServers!('b', servers);
-    expect(await a.hasUnguardedInstances!()).toBe(false);
-  });
-
   it.each(['confirms', 'signs off'])(
     'changes to POSTGRES when the last instance %s, even a silent one',
     async (step) => {
@@ -183,13 +172,10 @@ describe.each([
     expect((await to('REDIS')).state).toBe('REDIS');
   });
 
-  it('returns to Redis during a minHold, but not while an earlier release runs', async () => {
-    await a.registerGracePeriod!('a', TTL_MS);
+  it('returns to Redis during a minHold', async () => {
     await to('DRAINING', 'POSTGRES', 'BOTH');
     await grant(a, 'BOTH');
     await a.release('k', 'owner', TTL_MS);
-    expect((await to('REDIS')).state).toBe('BOTH');
-    await b.signOff('b');
     expect((await to('REDIS')).state).toBe('REDIS');
     expect([await a.listKeptKeys!('other'), await a.listKeptKeys!('own')]).toEqual([['k'], []]);
     expect(await a.inspect!('k')).toMatchObject({ locked: true, released: true });

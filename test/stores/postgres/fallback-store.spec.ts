@@ -315,24 +315,6 @@ describe('PostgresStore as a fallback', () => {
       },
     );
 
-    it('does not change from DRAINING to REDIS while a released key is kept, and an earlier release runs', async () => {
-      const { epoch } = await to('DRAINING');
-      await a.acquire('k', 'o', TTL_MS);
-      await a.release('k', 'o', TTL_MS);
-      expect((await a.changeState(epoch, 'REDIS', 'now')).state).toBe('DRAINING');
-    });
-
-    it('does not change from BOTH to REDIS while a released key is kept, and an earlier release runs', async () => {
-      const { epoch } = await to('DRAINING', 'POSTGRES');
-      await b.acquireInState('POSTGRES', 'k', 'o', TTL_MS);
-      await b.release('k', 'o', TTL_MS);
-      await b.inspect('k'); // after this answer, the mark of the lock is removed, which `release` does not wait for
-      await a.changeState(epoch, 'BOTH', 'Redis is back');
-      expect((await a.changeState(epoch + 1, 'REDIS', 'now')).state).toBe('BOTH');
-      await admin.query('update distributed_lock_fence set kept_until = clock_timestamp()');
-      expect((await a.changeState(epoch + 1, 'REDIS', 'now')).state).toBe('REDIS');
-    });
-
     it('waits for statements that depend on the state', async () => {
       const { epoch } = await a.sendReport(report());
       const reader = await beginTransaction('select from distributed_lock_failover for share');

@@ -106,7 +106,7 @@ export function hadNoEffect(error: unknown): boolean {
 
 /**
  * A value that the database can't store, such as a character that its encoding lacks. Or a deadlock, which needs a
- * session that locks the rows in another order: that of an earlier release, or of an operator.
+ * session that locks the rows in another order, such as that of an operator.
  */
 function isCausedByValues({ code = '', constraint }: Error & { code?: string; constraint?: string }): boolean {
   return code.startsWith('22') || code === '40P01' || constraint !== undefined;

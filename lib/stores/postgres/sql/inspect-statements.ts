@@ -37,7 +37,7 @@ export const INSPECT = inspect(
   )`,
 );
 
-/** Like `INSPECT`, without the table of completed work, which a database from an earlier version may lack. */
+/** Like `INSPECT`, without the table of completed work, which may be missing or closed to the role. */
 export const INSPECT_LOCK = inspect('lock_inspect_lock', () => 'null');
 
 /** How many rows of the table one `LIST` reads. That takes a few ms, in which renewals have to wait. */

@@ -5,7 +5,7 @@ import type { SqlNames } from './schema.js';
 
 /**
  * The logs of the archive are rows of the same table, so that it needs no migration and no further rights.
- * Their names have no space, because an earlier release parses each row with one as the events of a job.
+ * Their names have no space, so that no reader takes them for the shared logs of a job.
  */
 export const ARCHIVE_PREFIX = '%archive:';
 export const ROWS_PER_PAGE = 100;

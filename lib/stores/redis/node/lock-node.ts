@@ -141,7 +141,7 @@ export interface HandOffListener {
   /** Subscribes to the hand-offs for this owner's process. Calls `wake` each time the subscription starts to work. */
   listen(owner: string, wake: () => void): () => void;
   /** Returns the secret for the next attempt. Undefined: it must not queue, because a hand-off would not arrive. */
-  expect(key: string, owner: string, ttlMs: number, place: QueueEntry, secretPrefix?: string): string | undefined;
+  expect(key: string, owner: string, place: QueueEntry, secretPrefix?: string): string | undefined;
   /** The node has answered this attempt, so the previous one is no longer in the queue. */
   attemptAnswered(owner: string): void;
   /** Nobody waits for this attempt any more, but it may still be in the queue of the node. */

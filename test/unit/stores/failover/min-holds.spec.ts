@@ -107,7 +107,7 @@ describe('A `minHold` that only PostgreSQL has', () => {
     expect(holds.mayRedisLack('forced')).toBe(false);
   });
 
-  it('is copied to Redis on the return to it, because instances of earlier releases ask only Redis', async () => {
+  it('is copied to Redis on the return to it, because an instance can ask Redis alone', async () => {
     const { failover, redis, postgres, runtime } = await setUp(['a']);
     postgres.row = { ...postgres.row, instances: { all: 1, down: 0, up: 1 } };
     await failover.changeTo('BOTH');

@@ -59,17 +59,12 @@ class RegisteringPostgres extends FallbackStandIn {
   own: readonly RedisIdentity[] = [];
   /** What the other instances have registered. */
   others: readonly RedisIdentity[] = [];
-  hasOldInstances = false;
   refusesRegistrations = false;
 
   async registerServers(_instance: string, servers: readonly RedisIdentity[]): Promise<readonly RedisIdentity[]> {
     if (this.refusesRegistrations) throw new Error('no answer');
     this.own = servers;
     return this.others;
-  }
-
-  async hasUnguardedInstances(): Promise<boolean> {
-    return this.hasOldInstances;
   }
 
   async listKeptKeys(): Promise<readonly string[]> {
@@ -332,10 +327,7 @@ describe('The server that another instance has registered', () => {
 describe('A holder whose Redis server has restarted', () => {
   it.each<[string, Partial<RegisteringPostgres>, string[]]>([
     ['another instance grants locks on the new server', { others: [{ ...SECOND, wasTrusted: true }] }, ['taken']],
-    ['an instance of 0.5.0 knows it under another name', { others: [{ ...SECOND, node: ALIAS }] }, ['taken']],
-    ['an instance notices no restarts at all', { hasOldInstances: true }, ['taken']],
     ['another instance waits for this one', { others: [{ ...SECOND, wasTrusted: false }] }, []],
-    ['an instance of 0.5.0 waits for this one', { others: [SECOND] }, []],
     ['another instance relies on the old server too', { others: [{ ...FIRST, wasTrusted: true }] }, []],
   ])('loses a forgotten lock at once only if its key is unprotected: %s', async (_, registrations, expected) => {
     const instance = await Instance.holding('k');
@@ -353,7 +345,7 @@ describe('A holder whose Redis server has restarted', () => {
     const { redis, postgres, coordinator } = instance;
     await redis.restartAs(SECOND);
     await instance.report();
-    postgres.hasOldInstances = true;
+    postgres.others = [{ ...SECOND, wasTrusted: true }];
     redis.isDown = true;
     await instance.report();
     redis.isDown = false;

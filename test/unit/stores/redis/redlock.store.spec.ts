@@ -340,7 +340,7 @@ describe('RedlockStore on a single node with a queue', () => {
       },
       handOffs: {
         listen: () => () => undefined,
-        expect: (_key, owner, _ttlMs, queueEntry) => expected.set(owner, queueEntry) && 'secret',
+        expect: (_key, owner, queueEntry) => expected.set(owner, queueEntry) && 'secret',
         attemptAnswered: () => undefined,
         abandon: (owner) => void expected.delete(owner),
         forget: (owner) => void expected.delete(owner),

@@ -3,9 +3,7 @@ import { hash } from 'node:crypto';
 import { HandOffs } from '../../../../../lib/stores/redis/pubsub/hand-offs.js';
 import type { Subscriptions, MessageListener } from '../../../../../lib/stores/redis/pubsub/subscriptions.js';
 
-const TTL_MS = 30_000;
 const CHANNEL = 'app:lock:turn:p';
-const TOKEN = 1_800_000_000_000_000;
 
 describe('HandOffs', () => {
   let opened: Map<string, MessageListener>;
@@ -15,15 +13,15 @@ describe('HandOffs', () => {
   const wakes = (name: string) => ({ wake: () => void woken.push(name) });
   let secrets: Map<string, string | undefined>;
   const publish = (message?: string): void => opened.get(CHANNEL)!(message);
-  const expects = (name: string, ttlMs = TTL_MS, after?: string): string | undefined => {
+  const expects = (name: string, after?: string): string | undefined => {
     const entry = { ...wakes(name), ...(after === undefined ? {} : { previousOwner: `p/${after}` }) };
-    const secret = handOffs.expect('key', `p/${name}`, ttlMs, entry);
+    const secret = handOffs.expect('key', `p/${name}`, entry);
     secrets.set(name, secret);
     return secret;
   };
   /** Returns the message of the lock scripts. */
-  const message = (name: string, token: number | string = '', secret = secrets.get(name)): string => {
-    const signedPart = `p/${name} ${token} `;
+  const message = (name: string, secret = secrets.get(name)): string => {
+    const signedPart = `p/${name}  `;
     return signedPart + hash('sha1', signedPart + secret);
   };
 
@@ -56,12 +54,12 @@ describe('HandOffs', () => {
     expect(expects('a')).toBeUndefined();
     live.add(CHANNEL);
     expect(expects('a')).toEqual(expect.any(String));
-    expect(handOffs.expect('key', 'q/a', TTL_MS, wakes('a'))).toBeUndefined();
+    expect(handOffs.expect('key', 'q/a', wakes('a'))).toBeUndefined();
   });
 
-  it.each(['', TOKEN])('wakes only the attempt that gets the key, after a message with the token "%s"', (token) => {
+  it('wakes only the attempt that gets the key', () => {
     for (const name of ['a', 'b']) expects(name);
-    publish(message('b', token));
+    publish(message('b'));
     expect(woken).toEqual(['b']);
   });
 
@@ -69,23 +67,13 @@ describe('HandOffs', () => {
     expects('a');
     expects('b');
     const forged = [
-      `p/a ${TOKEN} key`,
-      `p/a ${TOKEN} ${hash('sha1', `p/a ${TOKEN} `)}`,
-      message('a', TOKEN, secrets.get('b')),
-      // Messages that are derived from other messages.
-      message('a', TOKEN).replace(String(TOKEN), String(TOKEN + 1)),
+      'p/a  key',
+      `p/a  ${hash('sha1', 'p/a  ')}`,
+      message('a', secrets.get('b')),
       message('b').replace('p/b', 'p/a'),
     ];
     for (const each of forged) publish(each);
     expect(woken).toEqual([]);
-  });
-
-  it('accepts the message of an instance without a protocol version only with the secret of the attempt', () => {
-    const [secret, leaseMs] = expects('a')!.split('/');
-    publish(`p/a/${leaseMs}/other ${TOKEN} key`);
-    expect(woken).toEqual([]);
-    publish(`p/a/${leaseMs}/${secret} ${TOKEN} key`);
-    expect(woken).toEqual(['a']);
   });
 
   it('forgets the oldest abandoned attempt first', () => {
@@ -106,7 +94,7 @@ describe('HandOffs', () => {
     handOffs.abandon('p/abandoned');
     for (const name of ['granted', 'left']) handOffs.forget(`p/${name}`);
     for (const name of ['waiting', 'abandoned', 'granted', 'left', 'never']) publish(message(name));
-    for (const noise of ['', ' ', 'p/granted', 'p/abandoned 7', `p/abandoned ${TOKEN} key`]) publish(noise);
+    for (const noise of ['', ' ', 'p/granted', 'p/abandoned 7', 'p/abandoned  key']) publish(noise);
     expect(unwanted).toEqual(['p/abandoned of key']);
     expect(woken).toEqual(['waiting']);
   });
@@ -123,7 +111,7 @@ describe('HandOffs', () => {
       const unwanted: string[] = [];
       handOffs.onUnwanted = (_key, owner) => void unwanted.push(owner);
       expects('first');
-      expects('second', TTL_MS, 'first');
+      expects('second', 'first');
       const steps = {
         message: () => publish(message('first')),
         answer: () => handOffs.attemptAnswered('p/second'),
