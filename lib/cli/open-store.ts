@@ -7,7 +7,8 @@ import { connectFailover } from '../stores/failover/connect-failover.js';
 import { toFailoverSettings } from '../stores/failover/failover.options.js';
 import type { KubernetesOptions } from '../stores/kubernetes/index.js';
 import type { LockStore, StoreContext } from '../stores/lock-store.js';
-import { connectPostgres, PostgresStore } from '../stores/postgres/index.js';
+import { connectPostgres } from '../stores/postgres/connect-postgres.js';
+import { PostgresStore } from '../stores/postgres/postgres.store.js';
 import { toPostgresSettings, type PostgresOptions } from '../stores/postgres/postgres.options.js';
 import { clientFactory } from '../stores/postgres/session/pg-client.js';
 import { TransactionPoolError } from '../stores/postgres/session/pooler-check.js';
@@ -160,9 +161,10 @@ function readZooKeeperAddress(nodes: readonly string[], env: NodeJS.ProcessEnv):
 /** Connects to the lock store. Only `run` creates tables and writes to the nodes when it connects. */
 export async function openStore(args: CliArguments, address: StoreAddress, context: StoreContext): Promise<LockStore> {
   const { nodes, database, etcd, kubernetes, zookeeper } = address;
-  if (etcd) return (await import('../stores/etcd/index.js')).connectEtcd(etcd, context);
-  if (kubernetes) return (await import('../stores/kubernetes/index.js')).connectKubernetes(kubernetes, context);
-  if (zookeeper) return (await import('../stores/zookeeper/index.js')).connectZooKeeper(zookeeper, context);
+  if (etcd) return (await import('../stores/etcd/connect-etcd.js')).connectEtcd(etcd, context);
+  if (kubernetes)
+    return (await import('../stores/kubernetes/connect-kubernetes.js')).connectKubernetes(kubernetes, context);
+  if (zookeeper) return (await import('../stores/zookeeper/connect-zookeeper.js')).connectZooKeeper(zookeeper, context);
   const isReadOnly = args.command !== 'run';
   const openPostgres = (connection: string) => {
     const options = { connection, createTables: !isReadOnly };

@@ -44,6 +44,7 @@ export class ManualRuntime implements Runtime {
     this.random = { fraction: fractions(seed), id: () => `${name}-${++ids}` };
   }
 
+  /** @internal */
   get pendingTimers(): number {
     return this.#timers.size;
   }
@@ -69,12 +70,18 @@ export class ManualRuntime implements Runtime {
     this.#pass(ms);
   }
 
-  /** Simulates a suspended machine: only the wall clock advances by `ms`, so timers run later. */
+  /**
+   * Simulates a suspended machine: only the wall clock advances by `ms`, so timers run later.
+   * @internal
+   */
   suspend(ms: number): void {
     this.#wall += ms;
   }
 
-  /** Sets the wall clock forward by `ms`, or back with a negative number. */
+  /**
+   * Sets the wall clock forward by `ms`, or back with a negative number.
+   * @internal
+   */
   skewWall(ms: number): void {
     this.#wall += ms;
   }

@@ -2,7 +2,8 @@ import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/glob
 import { Inject, Injectable, Module, type BeforeApplicationShutdown } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { LockBusyError, LockOptionsError, MemoryStore, type LockStore } from 'nestjs-fenced-lock';
-import { NestjsLocksStore, NestjsLocksStoreModule } from 'nestjs-fenced-lock/nestjs-locks';
+import { NestjsLocksStoreModule } from 'nestjs-fenced-lock/nestjs-locks';
+import { NestjsLocksStore } from '../../lib/nestjs-locks/nestjs-locks.store.js';
 import { systemRuntime } from '../../lib/common/runtime.js';
 import { withMethods } from '../support/locks/manual-locks.js';
 import { eventually } from '../support/eventually.js';

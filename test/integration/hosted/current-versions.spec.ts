@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { join } from 'node:path';
-import { connectPostgres } from '../../../lib/stores/postgres/index.js';
+import { connectPostgres } from '../../../lib/stores/postgres/connect-postgres.js';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
 import { installFromCondaForge } from '../../../scripts/conda-forge.mjs';
 import { checkContract } from '../../support/locks/contract-at-once.js';

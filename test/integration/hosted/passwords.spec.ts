@@ -6,7 +6,7 @@ import { parseArguments } from '../../../lib/cli/usage.js';
 import { toEtcdSettings } from '../../../lib/stores/etcd/etcd.options.js';
 import { kubernetes } from '../../../lib/stores/kubernetes/index.js';
 import type { LockStore, StoreContext } from '../../../lib/stores/lock-store.js';
-import { connectPostgres } from '../../../lib/stores/postgres/index.js';
+import { connectPostgres } from '../../../lib/stores/postgres/connect-postgres.js';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
 import { toZooKeeperSettings } from '../../../lib/stores/zookeeper/zookeeper.options.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';

@@ -1,13 +1,10 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import pg from 'pg';
 import { systemRuntime } from '../../../lib/common/runtime.js';
-import {
-  connectPostgres,
-  PostgresStore,
-  schemaSql,
-  type PostgresOptions,
-  type TransactionStore,
-} from '../../../lib/stores/postgres/index.js';
+import { schemaSql, type PostgresOptions } from '../../../lib/stores/postgres/index.js';
+import { connectPostgres } from '../../../lib/stores/postgres/connect-postgres.js';
+import { PostgresStore } from '../../../lib/stores/postgres/postgres.store.js';
+import type { TransactionStore } from '../../../lib/stores/postgres/transaction.store.js';
 import { toPostgresSettings } from '../../../lib/stores/postgres/postgres.options.js';
 import { clientFactory, type PgClient } from '../../../lib/stores/postgres/session/pg-client.js';
 import { eventually } from '../../support/eventually.js';

@@ -5,6 +5,7 @@ import { compileFunction } from 'node:vm';
 import { Injectable, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { transformSync } from '@swc/core';
+import type { SqlPool } from '../../../lib/fencing/libraries/pg.js';
 import * as locking from '../../../lib/index.js';
 import { eventually } from '../../support/eventually.js';
 
@@ -45,9 +46,7 @@ export async function overtake(manifest: string, url: string, method: string): P
     const fence = { resource: `invoice:${id}`, token: Number.MAX_SAFE_INTEGER };
     let isSaved = false;
     laterHolder = locking
-      .fencedTransaction(otherInstance as locking.SqlPool, fence, (tx) =>
-        tx.query('UPDATE invoices SET total = total + 5'),
-      )
+      .fencedTransaction(otherInstance as SqlPool, fence, (tx) => tx.query('UPDATE invoices SET total = total + 5'))
       .then(() => (isSaved = true));
     await eventually(async () => {
       const { rowCount } = await otherInstance.query("SELECT FROM pg_stat_activity WHERE wait_event_type = 'Lock'");

@@ -13,7 +13,7 @@ import {
   MemoryStore,
   StaleTokenError,
 } from 'nestjs-fenced-lock';
-import { connectPostgres } from 'nestjs-fenced-lock/postgres';
+import { connectPostgres } from '../../../lib/stores/postgres/connect-postgres.js';
 import { withLocks } from 'nestjs-fenced-lock/testing';
 import { PostgresFixture } from '../../stores/fencing/postgres-fixture.js';
 import { codeBlocks } from '../docs/markdown.js';

@@ -1,5 +1,5 @@
 import { PGlite } from '@electric-sql/pglite';
-import type { SqlClient } from 'nestjs-fenced-lock';
+import type { SqlClient } from '../../../lib/fencing/sql-session.js';
 import pg from 'pg';
 import type { Load } from './application.js';
 import { LIBRARIES } from './sql-libraries.js';

@@ -3,7 +3,7 @@ import { Redis } from 'ioredis';
 import { LockBusyError } from '../../../lib/common/errors.js';
 import { LockManager } from '../../../lib/manager/lock-manager.js';
 import type { LockStore } from '../../../lib/stores/lock-store.js';
-import { connectPostgres } from '../../../lib/stores/postgres/index.js';
+import { connectPostgres } from '../../../lib/stores/postgres/connect-postgres.js';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
 import { checkContract } from '../../support/locks/contract-at-once.js';
 import { eventually } from '../../support/eventually.js';

@@ -2,7 +2,8 @@ import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jes
 import pg from 'pg';
 import { LockOptionsError } from '../../../lib/common/errors.js';
 import { systemRuntime } from '../../../lib/common/runtime.js';
-import { connectPostgres, TransactionStore } from '../../../lib/stores/postgres/index.js';
+import { connectPostgres } from '../../../lib/stores/postgres/connect-postgres.js';
+import { TransactionStore } from '../../../lib/stores/postgres/transaction.store.js';
 import { toPostgresSettings } from '../../../lib/stores/postgres/postgres.options.js';
 import type { PgClient } from '../../../lib/stores/postgres/session/pg-client.js';
 import { defineStoreContract } from '../../../lib/testing/index.js';

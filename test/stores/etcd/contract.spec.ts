@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
-import { connectEtcd } from '../../../lib/stores/etcd/index.js';
+import { connectEtcd } from '../../../lib/stores/etcd/connect-etcd.js';
 import { defineStoreContract } from '../../../lib/testing/index.js';
 import { startEtcd, stopEtcd, type EtcdServer } from '../../support/servers/etcd-server.js';
 import { allIfThorough } from '../../support/thorough.mjs';

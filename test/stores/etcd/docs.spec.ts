@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { connectEtcd } from 'nestjs-fenced-lock/etcd';
+import { connectEtcd } from '../../../lib/stores/etcd/connect-etcd.js';
 import { toMs } from '../../../lib/common/duration.js';
 import { toEtcdSettings } from '../../../lib/stores/etcd/etcd.options.js';
 import { startEtcd, stopEtcd } from '../../support/servers/etcd-server.js';

@@ -2,7 +2,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jes
 import { setTimeout as sleep } from 'node:timers/promises';
 import { systemRuntime } from '../../../lib/common/runtime.js';
 import { EtcdClient } from '../../../lib/stores/etcd/etcd-client.js';
-import type { EtcdStore } from '../../../lib/stores/etcd/index.js';
+import type { EtcdStore } from '../../../lib/stores/etcd/etcd.store.js';
 import { Leases } from '../../../lib/stores/etcd/leases.js';
 import { put } from '../../../lib/stores/etcd/requests.js';
 import { eventually } from '../../support/eventually.js';

@@ -1,7 +1,7 @@
 import { status } from '@grpc/grpc-js';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { systemRuntime } from '../../../lib/common/runtime.js';
-import type { EtcdStore } from '../../../lib/stores/etcd/index.js';
+import type { EtcdStore } from '../../../lib/stores/etcd/etcd.store.js';
 import { encode } from '../../../lib/stores/etcd/protobuf.js';
 import { EtcdProxy, refusal } from '../../support/proxies/etcd-proxy.js';
 import { addLocksUser, sendToEtcd } from '../../support/servers/etcd-server.js';

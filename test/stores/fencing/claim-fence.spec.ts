@@ -1,7 +1,8 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import type { PoolClient } from 'pg';
 import { LockOptionsError, StaleTokenError } from '../../../lib/common/errors.js';
-import { claimFence, fencedTransaction, fencingSchemaSql, type SqlClient } from '../../../lib/fencing/index.js';
+import { claimFence, fencedTransaction, fencingSchemaSql } from '../../../lib/fencing/index.js';
+import type { SqlClient } from '../../../lib/fencing/sql-session.js';
 import { PHRASES } from '../../support/phrases.js';
 import { PostgresFixture } from './postgres-fixture.js';
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockUnavailableError } from '../../../lib/common/errors.js';
-import type { KubernetesStore } from '../../../lib/stores/kubernetes/index.js';
+import type { KubernetesStore } from '../../../lib/stores/kubernetes/kubernetes.store.js';
 import { blockEventLoop } from '../../support/processes/block-event-loop.js';
 import { eventually } from '../../support/eventually.js';
 import { PHRASES } from '../../support/phrases.js';

@@ -2,7 +2,9 @@ import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/glob
 import type { LockUnavailableError } from '../../../lib/common/errors.js';
 import { systemRuntime } from '../../../lib/common/runtime.js';
 import { FenceCleanup } from '../../../lib/stores/postgres/fence-cleanup.js';
-import { connectPostgres, schemaSql, type TransactionStore } from '../../../lib/stores/postgres/index.js';
+import { schemaSql } from '../../../lib/stores/postgres/index.js';
+import { connectPostgres } from '../../../lib/stores/postgres/connect-postgres.js';
+import type { TransactionStore } from '../../../lib/stores/postgres/transaction.store.js';
 import { clientFactory } from '../../../lib/stores/postgres/session/pg-client.js';
 import { CREATE_TABLES_LOCK } from '../../../lib/stores/postgres/sql/schema.js';
 import { Session } from '../../../lib/stores/postgres/session/session.js';

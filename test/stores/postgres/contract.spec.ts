@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
-import { connectPostgres } from '../../../lib/stores/postgres/index.js';
+import { connectPostgres } from '../../../lib/stores/postgres/connect-postgres.js';
 import { defineStoreContract } from '../../../lib/testing/index.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';
 

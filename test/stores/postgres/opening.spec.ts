@@ -1,7 +1,8 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { LockOptionsError, LockUnavailableError } from '../../../lib/common/errors.js';
 import { PROTOCOL_VERSION } from '../../../lib/stores/support/protocol-version.js';
-import { connectPostgres, postgres, schemaSql } from '../../../lib/stores/postgres/index.js';
+import { postgres, schemaSql } from '../../../lib/stores/postgres/index.js';
+import { connectPostgres } from '../../../lib/stores/postgres/connect-postgres.js';
 import { checkServer } from '../../../lib/stores/postgres/session/session-setup.js';
 import { eventually } from '../../support/eventually.js';
 import { expectNoTimers, TimerWatch } from '../../support/processes/leaks.js';

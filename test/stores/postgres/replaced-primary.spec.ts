@@ -1,7 +1,8 @@
 import { describe, expect, it } from '@jest/globals';
 import pg from 'pg';
 import { LockUnavailableError } from '../../../lib/common/errors.js';
-import { connectPostgres, type PostgresOptions } from '../../../lib/stores/postgres/index.js';
+import type { PostgresOptions } from '../../../lib/stores/postgres/index.js';
+import { connectPostgres } from '../../../lib/stores/postgres/connect-postgres.js';
 import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 import { PHRASES } from '../../support/phrases.js';

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
-import { connectZooKeeper } from '../../../lib/stores/zookeeper/index.js';
+import { connectZooKeeper } from '../../../lib/stores/zookeeper/connect-zookeeper.js';
 import { defineStoreContract } from '../../../lib/testing/index.js';
 import { startZooKeeper, stopZooKeeper, type ZooKeeperServer } from '../../support/servers/zookeeper-server.js';
 import { allIfThorough } from '../../support/thorough.mjs';

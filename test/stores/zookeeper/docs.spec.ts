@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { connectZooKeeper } from 'nestjs-fenced-lock/zookeeper';
+import { connectZooKeeper } from '../../../lib/stores/zookeeper/connect-zookeeper.js';
 import { toMs } from '../../../lib/common/duration.js';
 import { toZooKeeperSettings } from '../../../lib/stores/zookeeper/zookeeper.options.js';
 import { startZooKeeper, stopZooKeeper } from '../../support/servers/zookeeper-server.js';

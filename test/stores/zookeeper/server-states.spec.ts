@@ -3,7 +3,7 @@ import { promises as dns } from 'node:dns';
 import { LockOptionsError } from '../../../lib/common/errors.js';
 import { systemRuntime } from '../../../lib/common/runtime.js';
 import { nextRequestId } from '../../../lib/stores/zookeeper/connection.js';
-import type { ZooKeeperStore } from '../../../lib/stores/zookeeper/index.js';
+import type { ZooKeeperStore } from '../../../lib/stores/zookeeper/zookeeper.store.js';
 import { encode } from '../../../lib/stores/zookeeper/jute.js';
 import { create, getChildren, remove } from '../../../lib/stores/zookeeper/requests.js';
 import { readServerMode } from '../../../lib/stores/zookeeper/server-mode.js';

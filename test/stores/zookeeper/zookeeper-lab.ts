@@ -1,5 +1,7 @@
 import { systemRuntime, type Runtime } from '../../../lib/common/runtime.js';
-import { connectZooKeeper, type ZooKeeperOptions, type ZooKeeperStore } from '../../../lib/stores/zookeeper/index.js';
+import type { ZooKeeperOptions } from '../../../lib/stores/zookeeper/index.js';
+import { connectZooKeeper } from '../../../lib/stores/zookeeper/connect-zookeeper.js';
+import type { ZooKeeperStore } from '../../../lib/stores/zookeeper/zookeeper.store.js';
 import { RootNode } from '../../../lib/stores/zookeeper/root-node.js';
 import { Session } from '../../../lib/stores/zookeeper/session.js';
 import { toZooKeeperSettings } from '../../../lib/stores/zookeeper/zookeeper.options.js';

@@ -1,6 +1,6 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { cleanUp } from '../../../lib/stores/zookeeper/cleanup.js';
-import type { ZooKeeperStore } from '../../../lib/stores/zookeeper/index.js';
+import type { ZooKeeperStore } from '../../../lib/stores/zookeeper/zookeeper.store.js';
 import { create, getChildren, getData, remove, setData } from '../../../lib/stores/zookeeper/requests.js';
 import { eventually } from '../../support/eventually.js';
 import { checkKeptKeys, checkOrderOfArrival, checkTokens, grant, TTL_MS } from '../fixtures/store-checks.js';

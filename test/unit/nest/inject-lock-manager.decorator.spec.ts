@@ -7,8 +7,8 @@ import {
   LockManager,
   LockOptionsError,
   MemoryStore,
-  lockManagerToken,
 } from 'nestjs-fenced-lock';
+import { lockManagerToken } from '../../../lib/nest/decorators/inject-lock-manager.decorator.js';
 
 @Injectable()
 class Service {

@@ -1,6 +1,7 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { LockOptionsError } from '../../../../lib/common/errors.js';
-import { connectEtcd, etcd, type EtcdOptions } from '../../../../lib/stores/etcd/index.js';
+import { etcd, type EtcdOptions } from '../../../../lib/stores/etcd/index.js';
+import { connectEtcd } from '../../../../lib/stores/etcd/connect-etcd.js';
 import { toEtcdSettings } from '../../../../lib/stores/etcd/etcd.options.js';
 import { freePort } from '../../../support/servers/free-port.js';
 

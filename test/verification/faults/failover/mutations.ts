@@ -1,5 +1,5 @@
 import { FailoverLease } from '../../../../lib/stores/failover/failover-lease.js';
-import { PostgresStore } from '../../../../lib/stores/postgres/index.js';
+import { PostgresStore } from '../../../../lib/stores/postgres/postgres.store.js';
 
 export type MutationName = keyof typeof MUTATIONS;
 

@@ -1,7 +1,7 @@
-import { connectEtcd } from '../../../../lib/stores/etcd/index.js';
-import { connectKubernetes } from '../../../../lib/stores/kubernetes/index.js';
+import { connectEtcd } from '../../../../lib/stores/etcd/connect-etcd.js';
+import { connectKubernetes } from '../../../../lib/stores/kubernetes/connect-kubernetes.js';
 import type { LockStore } from '../../../../lib/stores/lock-store.js';
-import { connectZooKeeper } from '../../../../lib/stores/zookeeper/index.js';
+import { connectZooKeeper } from '../../../../lib/stores/zookeeper/connect-zookeeper.js';
 import { findLeader as findEtcdLeader, startEtcd } from '../../../support/servers/etcd-server.js';
 import { KubernetesServer } from '../../../support/servers/kubernetes-server.js';
 import type { ServerProcess } from '../../../support/servers/server-process.js';

@@ -3,7 +3,7 @@ require('reflect-metadata');
 const assert = require('node:assert/strict');
 const { LockOptionsError, LockManager, LockReentryError, MemoryStore } = require('nestjs-fenced-lock');
 const { exports: entryPoints } = require('nestjs-fenced-lock/package.json');
-const { connectPostgres } = require('nestjs-fenced-lock/postgres');
+const { postgres } = require('nestjs-fenced-lock/postgres');
 const { LockingTestingModule } = require('nestjs-fenced-lock/testing');
 const { Test } = require('@nestjs/testing');
 
@@ -24,7 +24,7 @@ async function checkSharedClasses() {
   const app = await Test.createTestingModule({ imports: [LockingTestingModule.forRoot()] }).compile();
   assert.ok(app.get(LockManager) instanceof LockManager);
   await app.close();
-  await assert.rejects(async () => connectPostgres({ connection: 5 }), LockOptionsError);
+  await assert.rejects(async () => postgres({ connection: 5 }), LockOptionsError);
 }
 
 /** The package finds the outer call by the name of a function in the stack trace, which depends on the build. */
