@@ -21,6 +21,8 @@ const UNITS = [
 ] as const;
 const NUMBER = /^\s*(?:\d+(?:\.\d+)?|\.\d+)\s*$/;
 const WITH_UNIT = /^\s*(?:\d+(?:\.\d+)?|\.\d+)\s*[a-z]+\s*$/i;
+/** It means months in other libraries, but `ms` reads minutes. */
+const CAPITAL_M = /^\s*(?:\d+(?:\.\d+)?|\.\d+)\s*M\s*$/;
 
 /** Durations are read for each lock, and most applications have only a few different ones. */
 const parsedTexts = new Map<string, number>();
@@ -40,7 +42,6 @@ export function toMs(option: string, value: Duration, leastMs = 0): number {
   if (exact < leastMs || exact > LONGEST_MS) {
     throw new LockOptionsError(option, value, `it must be from ${leastMs} ms to ${LONGEST_MS / DAY_MS} days; ${HOW}.`);
   }
-  if (typeof value === 'string') warnOfCapitalM(option, value.trim());
   // 1.1 s is 1100.0000000000002 ms in floating point. `toFixed` is slow, and durations are read for each lock.
   return Number.isInteger(exact) ? exact : Math.ceil(Number(exact.toFixed(6)));
 }
@@ -48,15 +49,6 @@ export function toMs(option: string, value: Duration, leastMs = 0): number {
 /** The options that have caused a warning. Durations are read for each lock, and before a logger exists. */
 const optionsWithWarning = new Set<string>();
 let collectedWarnings: Set<string> | undefined;
-
-function warnOfCapitalM(option: string, text: string): void {
-  if (!text.endsWith('M')) return;
-  const amount = Number.parseFloat(text);
-  warnOnce(
-    option,
-    `The ${option} '${text}' is in minutes. Write '${amount}m' for minutes, or '${amount * 30}d' for months.`,
-  );
-}
 
 function warnOnce(option: string, message: string): void {
   if (collectedWarnings) collectedWarnings.add(message);
@@ -77,13 +69,19 @@ export function collectDurationWarnings<T>(read: () => T): [result: T, warnings:
 function parse(value: unknown): number {
   // `ms` would read a bare '30' as milliseconds, where the number 30 means seconds.
   if (typeof value !== 'string' || value.length > LONGEST_TEXT || !WITH_UNIT.test(value)) return Number.NaN;
+  if (CAPITAL_M.test(value)) return Number.NaN;
   const exact = ms(value.trim() as ms.StringValue) ?? Number.NaN;
   if (parsedTexts.size < MOST_PARSED_TEXTS) parsedTexts.set(value, exact);
   return exact;
 }
 
 function howToWrite(value: unknown): string {
-  if (typeof value !== 'string' || value.length > LONGEST_TEXT || !NUMBER.test(value)) return `${HOW}.`;
+  if (typeof value !== 'string' || value.length > LONGEST_TEXT) return `${HOW}.`;
+  if (CAPITAL_M.test(value)) {
+    const amount = Number.parseFloat(value);
+    return `'M' can mean minutes or months. Write '${amount}m' for minutes, or '${amount * 30}d' for months.`;
+  }
+  if (!NUMBER.test(value)) return `${HOW}.`;
   const number = value.trim();
   return `text needs a unit. Write '${number}s' for seconds, or '${number}ms' for milliseconds.`;
 }

@@ -1,7 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { NestFactory } from '@nestjs/core';
 import { Logger } from '@nestjs/common';
-import { toMs } from '../../../lib/common/duration.js';
 import { DistributedLockModule, type DistributedLockModuleOptions } from '../../../lib/index.js';
 import { postgres } from '../../../lib/stores/postgres/index.js';
 import { connectPostgres } from '../../../lib/stores/postgres/connect-postgres.js';
@@ -76,12 +75,5 @@ describe('The log', () => {
         .logged;
     expect(await warnings()).toEqual([expect.stringMatching(/ignores the `schema`.*`namespace`/)]);
     expect(await warnings('staging')).toEqual([]);
-  });
-
-  it("warns once that '1M' is one minute", () => {
-    const warn = jest.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
-    onTestFinished(() => warn.mockRestore());
-    expect(['1m', '1M', '1M'].map((text) => toMs('period', text))).toEqual([60_000, 60_000, 60_000]);
-    expect(warn.mock.calls).toEqual([[expect.stringContaining("'30d' for months"), 'LockOptionsWarning']]);
   });
 });

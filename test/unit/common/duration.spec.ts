@@ -102,3 +102,8 @@ it('warns once for each option, also if its numbers differ', () => {
   expect([toMs('old option', 3600), toMs('old option', 86_400)]).toEqual([3_600_000, 86_400_000]);
   expect(warn.mock.calls).toEqual([[expect.stringContaining("'3600s' if you mean seconds"), 'LockOptionsWarning']]);
 });
+
+it.each(['1M', ' 1 M '])('refuses %j, which can mean a month', (text) => {
+  expect(() => toMs('rememberFor', text)).toThrow("Write '1m' for minutes, or '30d' for months.");
+  expect(['1m', '1MIN', '1MS'].map((each) => toMs('rememberFor', each))).toEqual([60_000, 60_000, 1]);
+});
