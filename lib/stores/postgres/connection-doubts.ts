@@ -1,6 +1,5 @@
 import { describeParameter } from '../../common/redact.js';
 import { findCertificateDoubt } from '../support/option-checks.js';
-import { isHostList } from '../support/server-url.js';
 import { asksForChannelBinding, type PostgresConnectionOptions } from './connection-address.js';
 import type { PgClient } from './session/pg-client.js';
 
@@ -61,8 +60,6 @@ export function findDoubts(
     ['host', 'connectionString', 'url'].some((name) => name in connection) && !connection.host && !connectionString;
   if (hasEmptyAddress && host === 'localhost')
     doubts.push('is used because `connection` has no host. Check that the variable with its address is set.');
-  if (isHostList(host))
-    doubts.push('has several hosts, which pg does not support. Give one host that always leads to the primary.');
   if (host.endsWith('.neon.tech')) {
     doubts.push(
       'never scales to zero while this application runs, because the store checks its connection every few seconds. To avoid that, keep the locks in Redis.',

@@ -1,3 +1,4 @@
+import { LockOptionsError } from '../../common/errors.js';
 import { describeParameter } from '../../common/redact.js';
 import { findCertificateDoubt } from '../support/option-checks.js';
 import { unquote } from '../support/server-url.js';
@@ -142,7 +143,7 @@ function checkCombination(options: RedisNodeOptions, warn: Warn): RedisNodeOptio
   if (tls && sentinels && !enableTLSForSentinelMode)
     warn('has `tls`, which is ignored behind Sentinels. Add `enableTLSForSentinelMode: true` and `sentinelTLS`.');
   if (typeof password !== 'function' && !(password instanceof Promise)) return options;
-  warn('has a function or a promise as `password`, which is ignored. Give text, or a client of your own.');
   // ioredis would send the source code of the function.
-  return { ...options, password: undefined };
+  const remedy = 'it is a function or a promise. Give text, or a client of your own if the password expires.';
+  throw new LockOptionsError('password', '…', remedy);
 }

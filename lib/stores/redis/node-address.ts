@@ -10,7 +10,7 @@ const FORMAT: UrlFormat = {
   remedy: "give a URL such as 'redis://host:6379', ioredis options, or a client of ioredis, iovalkey or node-redis.",
 };
 const NO_HOST = 'has no host, so it is localhost. Check that the variable with its address is set.';
-const SEVERAL_HOSTS = 'has several hosts, which are read as one name. Give one host, `sentinels`, or a Cluster client.';
+const SEVERAL_HOSTS = 'it has several hosts. Give one host, `sentinels`, or a Cluster client.';
 const DATABASE_IS_A_NUMBER = 'the database of a Redis is a number. To separate applications by name, use `namespace`.';
 
 /**
@@ -56,7 +56,7 @@ export function parseRedisUrl(given: string, warn: Warn = () => undefined): stri
   const { text, scheme, host, path, parameters } = parseServerUrl(given, FORMAT);
   if (!URL.canParse(text)) throw new LockOptionsError('nodes', text, 'it has no host.');
   if (host === '' && !parameters.has('path') && !parameters.has('host')) warn(NO_HOST);
-  if (isHostList(host)) warn(SEVERAL_HOSTS);
+  if (isHostList(host)) throw new LockOptionsError('nodes', '…', SEVERAL_HOSTS);
   const database = path || (parameters.get('db') ?? '0');
   if (!/^\d/.test(database)) throw new LockOptionsError('nodes', text, DATABASE_IS_A_NUMBER);
   if (!/^\d+\/?$/.test(database)) warn('has text after the number of its database, which is ignored.');
@@ -70,7 +70,6 @@ export function parseRedisUrl(given: string, warn: Warn = () => undefined): stri
 function parseOptions(given: RedisNodeOptions, warn: Warn): RedisNodeEntry {
   const { url, socket, connection, ...options } = given;
   if (options.host || options['path'] || options['sentinels'] || options['Connector']) {
-    if (isHostList(options.host)) warn(SEVERAL_HOSTS);
     const ignored = ['url', 'connection', 'socket'].find((name) => given[name]);
     if (ignored)
       warn(
@@ -118,6 +117,7 @@ function checkOptions(options: RedisNodeOptions): RedisNodeOptions {
   if (sentinels && !Array.isArray(sentinels))
     throw new LockOptionsError('sentinels', '…', "give a list such as [{ host: 'sentinel-1', port: 26379 }].");
   if (path || sentinels) return options;
+  if (isHostList(host)) throw new LockOptionsError('host', '…', SEVERAL_HOSTS);
   const cleanHost = typeof host === 'string' ? unquote(host) : host;
   if (typeof cleanHost === 'string' && /^[^:]+:[^:]*$/.test(cleanHost))
     throw new LockOptionsError('host', '…', 'give the port as the option `port`.');

@@ -1,4 +1,5 @@
 import { LockOptionsError } from '../../../common/errors.js';
+import { isHostList } from '../../support/server-url.js';
 import { hasPassword } from '../../../common/redact.js';
 import type { Timers } from '../../../common/runtime.js';
 import { asksForChannelBinding, toUrlOfPg, type PostgresConnectionOptions } from '../connection-address.js';
@@ -79,6 +80,10 @@ export async function clientFactory(connection: PostgresConnectionOptions): Prom
   }
   refuseFatalOptions(client);
   refuseMisplacedPassword([client.host, client.user, client.database].join());
+  if (isHostList(client.host)) {
+    const remedy = 'it has several hosts, which pg does not support. Give one host that always leads to the primary.';
+    throw new LockOptionsError('host', '…', remedy);
+  }
   // Without TLS, `pg` would fail behind a proxy that adds it.
   const bindsChannel = Boolean(client.ssl) && asksForChannelBinding(connection);
   return () => create(bindsChannel);

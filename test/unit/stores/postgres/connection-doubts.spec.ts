@@ -27,8 +27,6 @@ describe('A setting of a PostgreSQL connection', () => {
     [{ ...address, query_timeout: 100 }, '`query_timeout`'],
     [`${connectionString}?query_timeout=100`, '`timeout` of the store'],
     [`${connectionString}?channel_binding=require`, 'TLS'],
-    ['postgres://app:secret@db-1.test,db-2.test/shop', 'several hosts'],
-    [{ ...address, host: 'db-1.test,db-2.test' }, 'several hosts'],
     [`${connectionString}?sslaccept=strict`, '`sslaccept`'],
   ])('is named if it has no effect: %j', async (connection, text) => {
     const doubts = await doubtsOf(connection);
@@ -55,6 +53,13 @@ describe('A setting of a PostgreSQL connection', () => {
   ])('is refused if pg would end the process: %j', async (connection, message) => {
     await expect(doubtsOf(connection)).rejects.toThrow(message);
   });
+
+  it.each<unknown>(['postgres://app@db-1.test,db-2.test/shop', { ...address, host: 'db-1.test,db-2.test' }])(
+    'is refused if it has several hosts: %j',
+    async (connection) => {
+      await expect(doubtsOf(connection)).rejects.toThrow('several hosts');
+    },
+  );
 
   it('reaches pg with channel binding, and without the `query_timeout` of its URL', async () => {
     const url = `${connectionString}?query_timeout=100&sslmode=verify-full&channel_binding=require`;

@@ -61,7 +61,6 @@ describe('A setting of a Redis connection', () => {
     [{ host, database: 2 }, '`database`'],
     [{ host, socket: { tls: true } }, '`socket` is ignored'],
     [{ socket: { host, ca: 'secret' } }, '`socket.ca`'],
-    [{ host, password: () => 'secret' }, '`password`'],
     [{ host, connectTimeout: '5s' }, '`connectTimeout`'],
     [{ host, connectTimeout: -1 }, '`connectTimeout`'],
     [{ host, reconnectOnError: 'true' }, '`reconnectOnError`'],

@@ -94,6 +94,10 @@ describe('An entry of nodes', () => {
     ['redis://a:port', 'host or port'],
     [{ host: 'a', port: Number.NaN }, 'from 1 to 65535'],
     [{ host: 'a:7000' }, 'the option `port`'],
+    ['redis://a,b:7000', 'several hosts'],
+    [{ host: 'a,b' }, 'several hosts'],
+    [{ host: 'a', password: () => 'secret' } as never, 'a function or a promise'],
+    [{ host: 'a', password: Promise.resolve('secret') } as never, 'a function or a promise'],
   ])('%j is refused', (node, cause) => expect(() => checkNodes([node])).toThrow(cause));
 
   it.each<[RedisNodeEntry, string]>([
@@ -103,8 +107,6 @@ describe('An entry of nodes', () => {
     [{ socket: { host: undefined } }, 'no host'],
     [{ host: 'a', url: 'redis://b' }, '`url` is ignored'],
     ['redis://a/0,b', 'text after'],
-    ['redis://a,b:7000', 'several hosts'],
-    [{ host: 'a,b' }, 'several hosts'],
     ['redis://a?ssl=true', 'rediss://'],
   ])('%j is accepted with a warning', (node, doubt) => {
     const logged: string[] = [];
