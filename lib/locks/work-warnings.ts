@@ -1,7 +1,5 @@
-import { types } from 'node:util';
 import { parallelOption } from '../common/lock-key.js';
 import { OncePerMethod } from '../common/once-per-method.js';
-import { definesMethods, isInspectable, readValue } from '../common/passive-reading.js';
 import { quote } from '../common/redact.js';
 import type { LockScope, ObservedTransaction } from './holding/lock-scope.js';
 import type { Work } from './holding/reentry-overlaps.js';
@@ -20,16 +18,12 @@ const MISSING_VALUES: readonly RegExp[] = [
 /** Warns of work that its lock doesn't protect as it seems to, once for each method or callback. It changes no result. */
 export class WorkWarnings {
   readonly #openTransaction: OncePerMethod;
-  readonly #lazyResult: OncePerMethod;
   readonly #missingId: OncePerMethod;
-  readonly #ignoredOptions: OncePerMethod;
   #findCurrentTransactions: () => readonly ObservedTransaction[] = () => [];
 
   constructor(log: LockLog) {
     this.#openTransaction = new OncePerMethod(log);
-    this.#lazyResult = new OncePerMethod(log);
     this.#missingId = new OncePerMethod(log);
-    this.#ignoredOptions = new OncePerMethod(log);
   }
 
   /** @param find returns the transactions of the running code, as `@Transactional()` begins them */
@@ -38,12 +32,10 @@ export class WorkWarnings {
   }
 
   /** Must be called in the async context of the caller, before the release. */
-  workReturned(scope: LockScope, settings: LockSettings, work: Work, result: unknown): void {
+  workReturned(scope: LockScope, settings: LockSettings, work: Work): void {
     // The key of a re-entered or transferred lock stays taken.
     if (scope.handle !== scope.lock || scope.lock.isTransferred) return;
     try {
-      // The decorator refuses such a result itself, or holds the lock until its end.
-      if (!scope.call) this.#checkResult(scope, work, result);
       if (needsCommitUnderLock(scope, settings) && this.#isInTransaction(scope)) this.#warnOfTransaction(scope, work);
     } catch {
       // The checks ask objects of other packages, whose errors must not fail work that has succeeded.
@@ -66,29 +58,6 @@ export class WorkWarnings {
       `\`once\` has skipped ${methodName ?? 'a call'}, but its ${text === once ? '`once` name' : 'key'} ${quote(text)} seems to lack an id. ` +
         'If so, different work counts as one, and only the first call has run. Pass the id as text or a number, and check which work was skipped. ' +
         'If the text is intended, keep it, because completed work would run again under another name.',
-    );
-  }
-
-  /** Must be called with the argument that follows a callback, where @nestjs/locks takes its options. */
-  checkArgumentAfter(work: Work, argument: unknown): void {
-    if (typeof argument !== 'object' || argument === null || Object.keys(argument).length === 0) return;
-    this.#ignoredOptions.warn(
-      sourceOf(work),
-      'withLock() ignores options that follow its callback, so `once`, `wait` and `ttl` have no effect there. Write `withLock(key, options, callback)`.',
-    );
-  }
-
-  #checkResult({ lock }: LockScope, work: Work, result: unknown): void {
-    if (!isInspectable(result)) return;
-    // Subscribing to a Subject starts no work. One that comes from `pipe` has a source, and can start some.
-    const isSubject = definesMethods(result, ['next', 'complete']) && !readValue(result, 'source');
-    const isObservable = definesMethods(result, ['lift', 'subscribe']) && !isSubject;
-    if (!isObservable && !types.isGeneratorObject(result)) return;
-    const remedy = isObservable ? 'Await `lastValueFrom(observable)`' : 'Read the generator to its end';
-    this.#lazyResult.warn(
-      sourceOf(work),
-      `A callback of withLock() has returned ${isObservable ? 'an Observable' : 'a generator'}, so its lock ${quote(lock.key)} is released before the values are read. ` +
-        `Work that produces them later runs without the lock. ${remedy} inside of the callback, if that work needs the lock.`,
     );
   }
 

@@ -19,6 +19,8 @@ export interface LockedMethod extends MethodSettings {
   readonly workNameOf: ((instance: unknown, args: unknown[]) => string) | undefined;
   /** As the decorator has received it. */
   readonly key: string | readonly string[] | ((...args: never) => unknown);
+  /** As the decorator has received it. */
+  readonly once: string | ((...args: never) => unknown) | undefined;
   readonly managerProperty: symbol;
   readonly options: Omit<WithLockOptions, 'signal'>;
   readonly responseArgument: ResponseArgument;

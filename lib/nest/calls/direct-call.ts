@@ -4,7 +4,7 @@ import { isResolver } from '../internals/handler-metadata.js';
 import { callForRequest } from '../http/http-call.js';
 import type { Caller, MethodCall } from './method-call.js';
 import { callAsObservable } from './observable-call.js';
-import { warnOfReturnedHandler } from '../http/returned-handlers.js';
+import { refuseReturnedHandler } from '../http/returned-handlers.js';
 
 /**
  * Code that waits for the result: a service, a route, a resolver, a gateway or a queue. It gets each refusal as an
@@ -22,7 +22,7 @@ export function callDirectly(call: MethodCall, onSuccess?: (lock: Lock) => void)
   return call.withLock(async (lock) => {
     const result = await call.invokeAsync(lock);
     onSuccess?.(lock);
-    warnOfReturnedHandler(call, result);
+    refuseReturnedHandler(call, result);
     // GraphQL treats a returned error like a thrown one.
     if (result instanceof Error && isResolver(call.handler)) leaveUndone(lock);
     return call.refuseStream(result);

@@ -8,7 +8,6 @@ import { HeldLock } from '../../locks/holding/held-lock.js';
 import type { Lock } from '../../locks/lock.js';
 import { isMessageHandler, isResolver } from '../internals/handler-metadata.js';
 import { lacksTeardown, partsOf, watchLastSteps } from '../internals/subscriptions.js';
-import { isUnaryCall } from '../internals/transports/grpc.js';
 import { currentDelivery } from '../messages/delivery.js';
 import { warnOfCancellation } from './cancellation-warnings.js';
 import { logger } from '../call-logger.js';
@@ -47,8 +46,6 @@ export class ObservableWork implements Unsubscribable {
   /** Undefined for a call that shares the lock of an outer call. */
   readonly #ownLock: HeldLock | undefined;
   readonly #delivery = currentDelivery();
-  /** Such a call gets the first value as its answer, and Nest unsubscribes a moment later. */
-  readonly #isUnaryGrpcCall = isUnaryCall(this.#delivery?.args ?? []);
   #state: State = 'starting';
   #lastValue: unknown;
   #resolve!: (lastValue: unknown) => void;
@@ -175,7 +172,7 @@ export class ObservableWork implements Unsubscribable {
   /** The client of a handler asks again. But the caller of a service may have been saving the value as its result. */
   #cancelAfterValue(): void {
     const { handler } = this.call;
-    const hasClient = (isMessageHandler(handler) && !this.#isUnaryGrpcCall) || isResolver(handler);
+    const hasClient = isMessageHandler(handler) || isResolver(handler);
     if (this.#ownLock?.awaitsMark) warnOfCancellation(this.call, this.lock, hasClient ? 'undone' : 'done');
     if (hasClient) return this.#cancel();
     this.#succeed();

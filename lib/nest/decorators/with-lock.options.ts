@@ -12,8 +12,9 @@ export interface WithLockDecoratorOptions extends Omit<WithLockOptions, 'signal'
    * call, and the instance as `this`. Work that is done doesn't run again: the method doesn't run, and the call resolves
    * with undefined. Work that threw, or whose lock was lost, is not done. Default: the work always runs.
    *
-   * Two methods with the same key and name share their completion marker. The work can still run twice, for example
-   * after a crash just before that marker is saved, or if the store loses its data. docs/run-once.md lists the cases.
+   * The start fails if two methods have the same key and name, or if the method handles messages of a gateway or gRPC.
+   * The work can still run twice, for example after a crash just before its completion marker is saved, or if the store
+   * loses its data. docs/run-once.md lists the cases.
    */
   readonly once?: string | ((this: any, ...args: any[]) => string);
   /**

@@ -9,7 +9,7 @@ import { type HttpResponse } from './http-response.js';
 import { logger } from '../call-logger.js';
 
 import type { MethodCall } from '../calls/method-call.js';
-import { warnOfReturnedHandler } from './returned-handlers.js';
+import { refuseReturnedHandler } from './returned-handlers.js';
 import { StreamedResult } from './streamed-result.js';
 
 /** Resolves with the result as soon as Nest can send it, but holds the lock until the response has been sent. */
@@ -23,7 +23,7 @@ export function callForRequest(call: MethodCall, response: HttpResponse): Promis
         const result = await (call.method.workNameOf
           ? response.outcome.watchHandler(call.args, () => invokeToEnd(call, lock))
           : call.invokeAsync(lock));
-        warnOfReturnedHandler(call, result);
+        refuseReturnedHandler(call, result);
         if (response.outcome.hasHandlerFailed(result)) leaveUndone(lock);
         if (!response.isStreamed(result)) return result;
         removeLimits ??= limitResponse(call, response, lock);

@@ -1,36 +1,28 @@
-import { OncePerMethod } from '../../common/once-per-method.js';
-import { isRouteHandler, ORPC_PROCEDURE } from '../internals/handler-metadata.js';
-import { describeMethod, type LockedMethod } from '../locked-method.js';
-import { logger } from '../call-logger.js';
+import { LockOptionsError } from '../../common/errors.js';
 import type { MethodCall } from '../calls/method-call.js';
+import { assignedMethodsOf, hasHandlerInterceptor, isReturnedHandler } from '../internals/contract-routers.js';
+import { isRouteHandler } from '../internals/handler-metadata.js';
+import { decoratedMethod, describeMethod, type LockedMethod } from '../locked-method.js';
 
-/* With ts-rest and oRPC, a method of a controller only returns a handler, which an interceptor calls later. */
-
-const warnings = new OncePerMethod(logger);
-
-/** Warns of a method that implements one route. A service can return a function for other reasons. */
-export function warnOfReturnedHandler(call: MethodCall, result: unknown): void {
-  const isHandler =
-    typeof result === 'function' ||
-    (typeof result === 'object' && result !== null && Object.hasOwn(result, ORPC_PROCEDURE));
-  if (isHandler && isRouteHandler(call.handler)) warn(call.method);
+/** @throws LockOptionsError for a method that implements a route or a router of ts-rest or oRPC. */
+export function refuseContractRoute(method: LockedMethod): void {
+  const { prototype, name } = method;
+  const isRouter = assignedMethodsOf(prototype, name).some(isRouteHandler);
+  if (isRouter || hasHandlerInterceptor(decoratedMethod(prototype, name))) throw returnedHandlerError(method);
 }
 
 /**
- * Warns of a method that implements a whole router. Its decorator assigns a further method for each route, which is
- * enumerable, unlike the methods of a class. A call wouldn't show that, because these routes can bypass the lock.
+ * Finds the routes that the start has not recognized, as in a minified bundle. A service can return a function for other
+ * reasons.
+ * @throws LockOptionsError
  */
-export function warnOfReturnedRouter(method: LockedMethod): void {
-  const { prototype, name } = method;
-  const isItsRoute = ([key, { enumerable, value }]: [string, PropertyDescriptor]): boolean =>
-    enumerable === true && key.startsWith(`${String(name)}_`) && typeof value === 'function' && isRouteHandler(value);
-  if (Object.entries(Object.getOwnPropertyDescriptors(prototype)).some(isItsRoute)) warn(method);
+export function refuseReturnedHandler(call: MethodCall, result: unknown): void {
+  if (isRouteHandler(call.handler) && isReturnedHandler(result)) throw returnedHandlerError(call.method);
 }
 
-function warn(method: LockedMethod): void {
-  warnings.warn(
-    method,
-    `${describeMethod(method.prototype, method.name)} returns a handler, which runs without the lock of that method. ` +
-      'To protect its work, put @WithLock on a method of a service, and call that from the handler.',
-  );
+function returnedHandlerError({ prototype, name }: LockedMethod): LockOptionsError {
+  const remedy =
+    'it only returns a handler, which would run after the release of the lock. ' +
+    'Put @WithLock on a method of a service, and call that from the handler.';
+  return new LockOptionsError('use of @WithLock on', describeMethod(prototype, name), remedy);
 }

@@ -1,6 +1,6 @@
 import type { LazyModuleLoader, ModulesContainer } from '@nestjs/core';
 import { onLazyLoad, type NestModule } from '../internals/container.js';
-import { bindLockManagers } from '../lock-explorer.js';
+import { bindLockManagers, checkMarkers } from '../lock-explorer.js';
 import { refuseMissingManagers } from '../manager-injection.js';
 
 /**
@@ -29,6 +29,7 @@ export class ReadyModules {
     // Nest 10 and 11 initialize a microservice twice.
     if (this.ready) return;
     bindLockManagers(this.modules, this.all);
+    checkMarkers(this.all);
     this.ready = new Set(this.all);
     onLazyLoad(loader, this.modules, (loading) => this.follow(loading));
   }
@@ -67,6 +68,7 @@ export class ReadyModules {
     // Before Nest 11.2, a load also creates new instances in the earlier modules that it imports.
     bindLockManagers(this.modules, loaded);
     const added = loaded.filter((module) => !ready.has(module));
+    if (added.length > 0) checkMarkers([...ready, ...added]);
     const results = [...this.listeners].map((listener) => listener(added));
     for (const module of added) ready.add(module);
     return Promise.all(results);

@@ -34,13 +34,13 @@ class Payments {
   }
 
   @GrpcMethod('Payments')
-  @WithLock('refunded', { once: 'refund' })
+  @WithLock('refunded')
   refund(order: Order): Observable<Order> {
     return new BehaviorSubject(order);
   }
 
   @GrpcMethod('Payments')
-  @WithLock('watched', { once: 'charge' })
+  @WithLock('watched')
   watch(order: Order, _metadata: unknown, call: Readable): Observable<Order> {
     call.once('cancelled', () => setImmediate(() => this.cancelled.resolve()));
     return defer(() => this.charge(order));
@@ -101,10 +101,10 @@ describe('A locked gRPC method', () => {
     expect(await charge({ id: 'free' })).toBe('UNAVAILABLE');
   });
 
-  it('is done with its only answer, even if its Observable stays open', async () => {
+  it('frees its key with its only answer, even if its Observable stays open', async () => {
     const { client, other } = await start();
     expect(await new Promise((resolve) => void client['refund']!({ id: 'A' }, toCallback(resolve)))).toBe('A');
-    expect(await other.withLock('refunded', { wait: '1m' }, () => other.isDone('refunded', 'refund'))).toBe(true);
+    expect(await other.withLock('refunded', { wait: '1m' }, () => 'free')).toBe('free');
   });
 
   it('completes the promise behind its Observable under the lock if the client cancels', async () => {
@@ -116,7 +116,7 @@ describe('A locked gRPC method', () => {
     await payments.cancelled.promise;
     expect(await other.isLocked('watched')).toBe(true);
     payments.mayEnd.resolve();
-    expect(await other.withLock('watched', { wait: '1m' }, () => other.isDone('watched', 'charge'))).toBe(true);
+    expect(await other.withLock('watched', { wait: '1m' }, () => 'free')).toBe('free');
   });
 
   it.each(['import', 'importAsync', 'echo'])('gets each message that %s has received while it waited', async (name) => {

@@ -32,7 +32,7 @@ class Orders {
   async withContext(@Payload() _order: object, @Ctx() _context: unknown): Promise<void> {}
 
   @EventPattern('event')
-  @WithLock('order:{0.id}', { once: 'bill' })
+  @WithLock('order:{0.id}', { once: 'ship' })
   async event(@Payload() _order: object): Promise<void> {}
 
   @MessagePattern('request')

@@ -100,14 +100,14 @@ class Orders {
   }
 
   @EventPattern('returned')
-  @WithLock('order:{0.id}', { once: 'bill', wait: '1m' })
+  @WithLock('order:{0.id}', { once: 'returned', wait: '1m' })
   async returned(@Payload() order: Order, @Ctx() context: any): Promise<void> {
     if (context.getMessage().fields.redelivered) this.handle(order, context);
     else context.getChannelRef().nack(context.getMessage());
   }
 
   @EventPattern('disconnected')
-  @WithLock('order:{0.id}', { once: 'bill', wait: '1m' })
+  @WithLock('order:{0.id}', { once: 'disconnected', wait: '1m' })
   async disconnected(@Payload() order: Order, @Ctx() context: any): Promise<void> {
     if (!context.getMessage().fields.redelivered) {
       const channel = context.getChannelRef();

@@ -177,6 +177,7 @@ function casesOf(caller: Caller) {
     .flatMap((ending) => (ending.behaviors ?? BEHAVIORS).map((behavior) => ({ ...ending, behavior })))
     .filter(({ behavior }) => caller !== 'GraphQL' || behavior !== 'disconnects')
     .flatMap((ending) => [false, true].map((hasOnce) => ({ ...ending, hasOnce })))
+    .filter(({ hasOnce }) => caller !== 'gateway' || !hasOnce)
     .map((ending, index) => ({ ...ending, name: `pay${index}` }));
 }
 

@@ -244,12 +244,12 @@ describe('A decorator that replaces a method by a getter', () => {
 });
 
 describe('A method of a controller that only returns its handler', () => {
-  const WARNING = expect.stringMatching(/^Tickets\.buy returns a handler.*method of a service/);
+  const REFUSAL = /"Tickets\.buy": it only returns a handler.*method of a service/;
 
   it.each([
     ['a function', () => {}],
     ['a procedure', { '~orpc': {} }],
-  ])('causes one warning for %s', async (_, handler) => {
+  ])('fails each request for %s', async (_, handler) => {
     class Tickets {
       async buy(): Promise<unknown> {
         return handler;
@@ -257,12 +257,11 @@ describe('A method of a controller that only returns its handler', () => {
     }
     decorate(Tickets, 'buy', [Get(), WithLock('ticket')]);
     const { url, logs } = await startRoutes(Tickets);
-    await answerOf(url);
-    await answerOf(url);
-    expect(logs.filter((line) => line.includes('Tickets'))).toEqual([WARNING]);
+    expect([await answerOf(url), await answerOf(url)]).toEqual(Array(2).fill(expect.stringMatching(/^500 /)));
+    expect(logs).toContainEqual(expect.stringMatching(REFUSAL));
   });
 
-  it.each(['below the lock', 'above the lock'])('causes a warning at startup for a router %s', async (place) => {
+  it.each(['below the lock', 'above the lock'])('fails the start for a router %s', async (place) => {
     const Router: Decorator = (target, name, { value }) => {
       target[`${name}_one`] = async () => (await value()).one;
       Get()(target, `${name}_one`, Object.getOwnPropertyDescriptor(target, `${name}_one`)!);
@@ -271,7 +270,7 @@ describe('A method of a controller that only returns its handler', () => {
       async buy(): Promise<void> {}
     }
     decorate(Tickets, 'buy', PLACES[place]!([Router], WithLock('ticket')));
-    expect((await startRoutes(Tickets)).logs).toEqual([WARNING]);
+    await expect(startRoutes(Tickets)).rejects.toThrow(REFUSAL);
   });
 
   it('is not confused with a method that returns a function to its own class', async () => {

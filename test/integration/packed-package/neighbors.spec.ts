@@ -61,7 +61,7 @@ describe('Behind a serverless adapter', () => {
 
 describe('A method that only returns its handler', () => {
   const SOLD = expect.stringMatching(/^200 "?sold"?$/);
-  const WARNING = expect.stringContaining(`Tickets.buy ${PHRASES.returnedHandler}`);
+  const REFUSAL = expect.stringContaining(`"Tickets.buy": it only ${PHRASES.returnedHandler}`);
   // oRPC answers each error of a handler itself, so Nest's filters don't see it.
   const FAILED = expect.stringMatching(/^500 .*"message":"Internal server error"/);
 
@@ -70,11 +70,11 @@ describe('A method that only returns its handler', () => {
     ['ts-rest router', BUSY],
     ['oRPC route', FAILED],
     ['oRPC router', FAILED],
-  ])('%s: its lock causes one warning, and a lock on a service sells the last ticket once', async (form, refusal) => {
+  ])('%s: its lock fails the start, and a lock on a service sells the last ticket once', async (form, refusal) => {
     expect(await run('contracts', form)).toEqual({
       none: { answers: [SOLD, SOLD], sold: 2, logs: [] },
-      above: { answers: [SOLD, SOLD], sold: 2, logs: [WARNING] },
-      below: { answers: [SOLD, SOLD], sold: 2, logs: [WARNING] },
+      above: { refusal: REFUSAL, logs: [] },
+      below: { refusal: REFUSAL, logs: [] },
       service: { answers: [SOLD, refusal], sold: 1, logs: [] },
     });
   });

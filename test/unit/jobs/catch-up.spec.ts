@@ -227,8 +227,8 @@ describe('`catchUp`', () => {
     await expect(start(jobClass(NAME, [Interval(5), WithLock('a', CATCH_UP)], () => 0))).rejects.toThrow(
       '`catchUp` needs @Cron',
     );
-    await start(billing({ onBusy: 'rerun' }), { store });
-    expect(linesWith('have no effect on Billing.bill')).toHaveLength(1);
+    await expect(start(billing({ onBusy: 'rerun' }), { store })).rejects.toThrow(/'rerun'` of "Billing.bill"/);
+    await expect(start(billing({ retryFor: '1h' }), { store })).rejects.toThrow(/`retryFor` of "Billing.bill"/);
   });
 
   it('costs an idle instance one request a minute', async () => {

@@ -8,15 +8,10 @@ interface GrpcCall {
   resume(): void;
 }
 
-type ServiceMethod = (call: GrpcCall, ...further: unknown[]) => unknown;
-
 interface GrpcServer {
-  createUnaryServiceMethod: (...args: unknown[]) => ServiceMethod;
   /** The server of `@grpc/grpc-js`, while it listens. */
   readonly grpcClient?: { tryShutdown: (callback: (error?: Error) => void) => void } | null;
 }
-
-const unaryCalls = new WeakSet<GrpcCall>();
 
 export function isGrpcServer(server: object): server is GrpcServer {
   return 'createUnaryServiceMethod' in server;
@@ -24,7 +19,6 @@ export function isGrpcServer(server: object): server is GrpcServer {
 
 /** By default, Nest closes a gRPC server by force, which cancels each call whose answer is not written yet. */
 export function grpcTransport(server: GrpcServer): Transport {
-  watchUnaryCalls(server);
   const shutdowns = new WeakMap<object, Promise<Error | undefined>>();
   const shutDown = (): Promise<unknown> | undefined => {
     const grpc = server.grpcClient;
@@ -42,27 +36,9 @@ export function grpcTransport(server: GrpcServer): Transport {
   };
 }
 
-/** A unary call has the same class as one that is answered with a stream. */
-function watchUnaryCalls(server: GrpcServer): void {
-  const { createUnaryServiceMethod } = server;
-  server.createUnaryServiceMethod = (...args) => {
-    const method = createUnaryServiceMethod.apply(server, args);
-    return (call, ...further) => {
-      unaryCalls.add(call);
-      return method(call, ...further);
-    };
-  };
-}
-
 /** @param args the arguments with which a server calls a handler */
 export function grpcCallOf(args: readonly unknown[]): GrpcCall | undefined {
   return [args[2], args[0]].find(isGrpcCall);
-}
-
-/** Whether the arguments are those of a gRPC call that has a stream in neither direction. */
-export function isUnaryCall(args: readonly unknown[]): boolean {
-  const call = grpcCallOf(args);
-  return call !== undefined && unaryCalls.has(call);
 }
 
 /**

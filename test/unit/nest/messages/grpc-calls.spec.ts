@@ -1,11 +1,11 @@
 import { describe, expect, it } from '@jest/globals';
 import { Logger } from '@nestjs/common';
-import { GrpcMethod, GrpcStreamMethod, ServerGrpc } from '@nestjs/microservices';
+import { GrpcStreamMethod, ServerGrpc } from '@nestjs/microservices';
 import { WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { withLocks } from 'nestjs-fenced-lock/testing';
 import { PassThrough } from 'node:stream';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { BehaviorSubject, count, forkJoin, lastValueFrom, Observable, toArray } from 'rxjs';
+import { count, forkJoin, lastValueFrom, Observable, toArray } from 'rxjs';
 import type { NestServer } from '../../../../lib/nest/internals/microservices.js';
 import { MessageServer } from '../../../../lib/nest/messages/message-server.js';
 import { manualLocks } from '../../../support/locks/manual-locks.js';
@@ -83,28 +83,4 @@ describe('A locked method for a stream of gRPC requests', () => {
       expect(call.closed).toBe(true);
     },
   );
-});
-
-describe('A unary gRPC method with `once`', () => {
-  it('is done when its client has got the first value of its Observable', async () => {
-    class Payments {
-      @GrpcMethod('Payments')
-      @WithLock('payment', { once: 'pay' })
-      pay(): Observable<string> {
-        return new BehaviorSubject('paid');
-      }
-    }
-    const { locks } = manualLocks();
-    const payments = withLocks(new Payments(), locks);
-    const { server, handler } = serve(() => payments.pay());
-    const released = new Promise((resolve) => locks.on('released', resolve));
-    const call = createCall();
-    const answer = await new Promise((resolve) => {
-      void server.createUnaryServiceMethod(handler)(call, (_: unknown, value: unknown) => resolve(value));
-    });
-    // `@grpc/grpc-js` also emits this after an answer, and Nest then unsubscribes.
-    call.emit('cancelled');
-    await released;
-    expect([answer, await locks.isDone('payment', 'pay')]).toEqual(['paid', true]);
-  });
 });

@@ -31,13 +31,13 @@ describe.each(['async', 'observable'])('A handler for RabbitMQ with `once` (%s)'
     @UseInterceptors(interceptor)
     class Orders {
       @EventPattern('async')
-      @WithLock('order', { once: 'bill' })
+      @WithLock('order', { once: 'async' })
       async bill(@Ctx() context: any): Promise<void> {
         for (const step of steps) settle(context, step);
       }
 
       @EventPattern('observable')
-      @WithLock('order', { once: 'bill' })
+      @WithLock('order', { once: 'observable' })
       billAsObservable(@Ctx() context: any): Observable<void> {
         return defer(async () => steps.forEach((step) => settle(context, step)));
       }
@@ -48,7 +48,7 @@ describe.each(['async', 'observable'])('A handler for RabbitMQ with `once` (%s)'
     locks.on('released', () => released.resolve());
     await channel.deliver(pattern, {});
     await released.promise;
-    return locks.isDone('order', 'bill');
+    return locks.isDone('order', pattern);
   }
 
   it.each<[string, Settle]>([

@@ -15,7 +15,7 @@ class Orders {
   }
 
   @MessagePattern('charge')
-  @LockedOrder()
+  @LockedOrder('charge')
   async charge(@Payload() order: Order, @Ctx() context: RmqContext): Promise<string> {
     await work(order.id).finally(() => context.getChannelRef().ack(context.getMessage()));
     return `charged ${order.id}`;

@@ -7,7 +7,7 @@ export interface Order {
   readonly id: string;
 }
 
-export const LockedOrder = (): MethodDecorator => Locked('order:{0.id}', { once: 'bill' });
+export const LockedOrder = (once = 'bill'): MethodDecorator => Locked('order:{0.id}', { once });
 
 /** Shows each delivery, also one that doesn't reach its handler. */
 const arrivals = {

@@ -14,7 +14,7 @@ class Orders {
   }
 
   @RabbitRPC(from(`${settings.queue}-requests`))
-  @LockedOrder()
+  @LockedOrder('charge')
   async charge(order: Order): Promise<string> {
     await work(order.id);
     return `charged ${order.id}`;

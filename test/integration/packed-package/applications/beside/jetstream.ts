@@ -30,7 +30,7 @@ class Orders {
   }
 
   @MessagePattern(`${queue}.charge`)
-  @LockedOrder()
+  @LockedOrder('charge')
   async charge(@Payload() order: Order): Promise<string> {
     await work(order.id);
     return `charged ${order.id}`;
@@ -59,4 +59,7 @@ const server = new NatsJetStreamServer({
   },
   streamConfig: { name: queue, subjects: [`${queue}.ordered`] },
 });
-await consume({ controllers: [settings.locksHandler ? LockedOrders : Orders], providers: [Billing] }, server);
+await consume(
+  settings.locksHandler ? { controllers: [LockedOrders] } : { controllers: [Orders], providers: [Billing] },
+  server,
+);

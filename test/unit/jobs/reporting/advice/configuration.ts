@@ -79,19 +79,6 @@ export function configuration(): void {
       expect(work.done.slice(0, 4).sort()).toEqual(['0a', '0b', '1a', '1b']);
     });
 
-    it.each(['removing the option', 'another store'])('%s, if the store does not support `rerun`', async (remedy) => {
-      const store = withMethods(world.memory, { markDone: undefined, isDone: undefined });
-      const first = await start(cronJob(EACH_MINUTE, { onBusy: 'rerun' }), { store });
-      readLog('Remove the option, or use another store');
-      await stopAll(first);
-      const second = await (remedy === 'another store'
-        ? start(cronJob(EACH_MINUTE, { onBusy: 'rerun' }))
-        : start(cronJob(EACH_MINUTE), { store }));
-      expect(world.lines).toEqual([]);
-      await expectEnd(second);
-      expect(work.done).toEqual(['0', '1', '2']);
-    });
-
     it('repairing a store that records no runs, and keeping the instance running', async () => {
       let isBroken = true;
       const error = new LockUnavailableError('', [{ node: 'postgres', reason: 'no table', permanent: true }]);

@@ -60,7 +60,8 @@ await report(['none', 'above', 'below', 'service'], async (place) => {
     }
   }
 
-  const post = await serve({ imports, controllers: [Tickets], providers: [Sales] });
+  const post = await serve({ imports, controllers: [Tickets], providers: [Sales] }).catch((error: Error) => error);
+  if (post instanceof Error) return { refusal: post.message };
   const answers = await overlap.callTwice(() => post('/tickets'));
   return { answers, sold };
 });
