@@ -101,7 +101,6 @@ const WAITING = [
   'integration/libraries/{changed-members,differential,open-transactions,rollout,types}',
   'integration/packed-package/!(nest12-esm)',
   'integration/topologies/!(contract)',
-  'integration/upgrade/life-cycle',
   'verification/!(simulation|invariants|fuzz)/**/*',
 ];
 const leftOut = process.env.WITHOUT_WAITING === '1' && !IS_THOROUGH ? WAITING : [];

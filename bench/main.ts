@@ -1,12 +1,12 @@
 /**
- * `npm run bench -- [--smoke | --write] [--json] [--only <name>] [--against <release>] [--rounds <factor>]`, or
+ * `npm run bench -- [--smoke | --write] [--json] [--only <name>] [--against <build>] [--rounds <factor>]`, or
  * `--render`.
  *
  * - `--write` updates results.json, docs/reports/benchmarks.md and its charts. `--render` only rebuilds them from results.json.
  * - `--smoke` only checks that the scenarios run, and `--json` prints the tables as JSON.
  * - `--rounds 3` triples the number of rounds.
- * - `--against` compares this build with a release, such as 0.8.0, or with the folder of a built clone. The exit code is 1 if a
- *   cell is marked as worse. `--only` then selects stores and loads. `--only builds` compares the CPU time instead.
+ * - `--against` compares this build with the last release, a git revision or the folder of a built clone. The exit code
+ *   is 1 if a cell is marked as worse. `--only` then selects stores and loads. `--only builds` compares the CPU time instead.
  *
  * Starts its own servers on free local ports. Installs the packages that package-lock.json pins, or leaves them out
  * without a network.
@@ -15,6 +15,7 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { installFromCondaForge } from '../scripts/conda-forge.mjs';
 import { ChildProcess } from '../test/support/processes/child-process.js';
+import { buildFolder } from '../test/support/releases.js';
 import { startEtcd, stopEtcd } from '../test/support/servers/etcd-server.js';
 import { KubernetesServer } from '../test/support/servers/kubernetes-server.js';
 import { PostgresServer } from '../test/support/servers/postgres-server.js';
@@ -24,7 +25,6 @@ import { compareWithBuild } from './comparison/compare.js';
 import { LOADS, STORES } from './comparison/loads.js';
 import { installPeers } from './contenders/peers.js';
 import { beginMeasurement, describeMeasurements } from './measurement.js';
-import { findOtherBuild } from './other-build.js';
 import { CITED_RUNS, combineRuns } from './repeated-runs.js';
 import { readResults, writePage, writeResults } from './report.js';
 import { fullScale, SMOKE_SCALE, type Scenario, type ScenarioSettings } from './scenario.js';
@@ -48,16 +48,16 @@ const { smoke, write, render, json, only, against } = values;
 // With --json, stdout contains only the result.
 const log = (line: string): void => (json ? console.error(line) : console.log(line));
 
-const otherClone = against === undefined ? undefined : findOtherBuild(against);
+const otherClone = against === undefined ? undefined : buildFolder(against);
 const scenarios = against === undefined ? SCENARIOS : BUILDS;
 const selected = against !== undefined && only.length === 0 ? [] : scenarios.filter(isSelected);
 const cellNames = against === undefined ? [] : [...STORES, ...LOADS].map(({ name }) => name);
 const isKnown = (word: string): boolean =>
   selected.length > 0 ? selected.some(({ name }) => matches(name, word)) : cellNames.includes(word);
-const isInvalid = against !== undefined && (write || otherClone === undefined);
+const isInvalid = against !== undefined && write;
 if (!only.every(isKnown) || isInvalid || !(Number(values.rounds) > 0) || (smoke && write)) {
   console.error(
-    'usage: npm run bench -- [--smoke | --write] [--json] [--rounds 1] [--only <name>] [--against <released version or built clone>] | --render',
+    'usage: npm run bench -- [--smoke | --write] [--json] [--rounds 1] [--only <name>] [--against <last release, git revision or built clone>] | --render',
   );
   console.error(`names: ${scenarios.map(({ name }) => name).join(' | ')}, or the part before a dash`);
   if (cellNames.length > 0) console.error(`or stores and loads: ${cellNames.join(' | ')}`);

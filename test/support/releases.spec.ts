@@ -1,24 +1,15 @@
 import { describe, expect, it } from '@jest/globals';
-import { execFileSync } from 'node:child_process';
-import { commitFolder, findRelease, LAST_RELEASE, RELEASE_NAMES, releaseFolder, RELEASES } from './releases.js';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { commitFolder, LAST_RELEASE } from './releases.js';
 
-describe('The name of a release', () => {
-  const commit = RELEASES[LAST_RELEASE];
-
-  it.each(RELEASE_NAMES)('is the version in its package.json: %s', (release) => {
-    const text = execFileSync('git', ['show', `${RELEASES[release]}:package.json`], { encoding: 'utf8' });
-    expect(JSON.parse(text).version).toBe(release.split('+')[0]);
+describe('The last release', () => {
+  it('has the version in the package.json of its commit', () => {
+    const { version } = JSON.parse(readFileSync(join(commitFolder(LAST_RELEASE), 'package.json'), 'utf8'));
+    expect(version).toBe(LAST_RELEASE);
   });
 
-  it.each([commit, commit.slice(0, 7)])('can be the hash %s', (hash) => {
-    expect(releaseFolder(hash)).toBe(commitFolder(LAST_RELEASE));
-  });
-
-  it.each(['', '0.7', commit.slice(0, 2)])('is not "%s"', (name) => {
-    expect(findRelease(name)).toBeUndefined();
-  });
-
-  it('is in the error about an unknown version', () => {
+  it('is in the error about an unknown revision', () => {
     expect(() => commitFolder('0.0.9')).toThrow(LAST_RELEASE);
   });
 });

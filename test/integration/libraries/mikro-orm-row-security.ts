@@ -1,7 +1,6 @@
 /** Runs in a process of its own, because Jest can't load version 7 of MikroORM. */
 import { createRequire } from 'node:module';
-import { pathToFileURL } from 'node:url';
-import * as current from '../../../lib/fencing/index.js';
+import { fencedTransaction, fencingSchemaSql } from '../../../lib/fencing/index.js';
 
 export type Outcome = 'right' | 'refused' | 'wrong';
 
@@ -16,7 +15,7 @@ type Work = (tx: any) => Promise<any>;
 const secure = (table: string): string => `ALTER TABLE ${table} ADD tenant text DEFAULT 'a', ENABLE ROW LEVEL SECURITY;
   CREATE POLICY own ON ${table} USING (tenant IS NULL OR tenant = current_setting('app.tenant', true));`;
 
-export const TABLES = `${current.fencingSchemaSql()}
+export const TABLES = `${fencingSchemaSql()}
   CREATE TABLE cart (id int PRIMARY KEY); INSERT INTO cart VALUES (1);
   CREATE TABLE item (id int PRIMARY KEY, price int, cart_id int);
   CREATE TABLE tip (id int PRIMARY KEY, price int, cart_id int);
@@ -85,10 +84,8 @@ function priceOf(cart: any, relation: string, reader: string): number {
 /**
  * Runs the programs whose name matches `pattern`.
  * @param manifest the path of the `package.json` of the installed libraries
- * @param release the entry point of an earlier release. Default: today's code.
  */
-export async function runMatrix(manifest: string, url: string, pattern: string, release?: string): Promise<Matrix> {
-  const { fencedTransaction }: typeof current = release ? await import(pathToFileURL(release).href) : current;
+export async function runMatrix(manifest: string, url: string, pattern: string): Promise<Matrix> {
   const loadLibrary = createRequire(manifest);
   const { EntitySchema, MikroORM } = loadLibrary('@mikro-orm/postgresql');
   const pool = new (loadLibrary('pg').Pool)({ connectionString: url });

@@ -1,160 +1,292 @@
-import { beforeEach, describe, expect, it } from '@jest/globals';
+import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
-import { LockManager, WithLock } from 'nestjs-fenced-lock';
-import { loadRelease, type Release } from '../../support/releases.js';
+import {
+  MemoryStore,
+  type JobStatus,
+  type LockManager,
+  type LockStore,
+  type WithLockDecoratorOptions,
+} from '../../../lib/index.js';
+import { FaultyStore } from '../../../lib/testing/index.js';
+import { ArchivingStore } from '../../support/locks/archiving-store.js';
 import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../support/locks/job-application.js';
+import { PHRASES } from '../../support/phrases.js';
+import { DIRECTIONS, VERSIONS, type VersionName } from './versions.js';
 
 const world = setUpApplications();
-const { start } = world;
+const JOB = 'Billing.bill';
 const EACH_MINUTE = '* * * * *';
-let runs: string[];
+const MINUTE_MS = 60_000;
+/** Longer than the time for which an instance expects that a deploy may be undone. */
+const AFTER_DEPLOY_MS = 17 * MINUTE_MS;
+const ALL_TIMES = { catchUp: { within: '1d', times: 'all' } } as const;
 
-beforeEach(() => void (runs = []));
-
-const job = (name: string, ...decorators: unknown[]) =>
-  jobClass(name, decorators, (id = name) => sleep(20).then(() => runs.push(id)));
-const rows = async () =>
-  (await world.operator.jobs()).map(({ name, runs: { length }, incomplete }) => [name, length, incomplete?.result]);
-
-describe('A job runs once', () => {
-  it.each(['Billing.bill', 'Invoices.create'])(
-    'and keeps its history as %s beside the release 0.1.0+2',
-    async (name) => {
-      const release = await loadRelease('0.1.0+2');
-      const startOld = () =>
-        start(job('Billing.bill', Cron(EACH_MINUTE), release.WithLock('billing')), {
-          module: release.DistributedLockModule,
-        });
-      const old = await startOld();
-      await pass(20_000);
-      await start(job(name, Cron(EACH_MINUTE), WithLock('billing', { catchUp: '1h' })));
-      await pass(60_000);
-      await old.stop();
-      // The instance that has started first gets the lock.
-      const { app } = await startOld();
-      await pass(60_000);
-      expect(runs).toEqual(['Billing.bill', 'Billing.bill', name]);
-      expect(await rows()).toEqual([[name, 3, undefined]]);
-      expect((await app.get(release.LockManager).jobs()).flatMap((each) => each.runs)).toHaveLength(3);
-    },
-  );
-
-  it('with `catchUp` beside the release 0.1.0, which records no runs', async () => {
-    const release = await loadRelease('0.1.0');
-    await start(job('Billing.bill', Cron(MONTHLY, UTC), release.WithLock('billing', { minHold: 20 })), {
-      module: release.DistributedLockModule,
-    });
-    await start(job('Billing.bill', Cron(MONTHLY, UTC), WithLock('billing', { minHold: 20, catchUp: '1h' })));
-    await pass(200_000);
-    expect([runs.length, await rows()]).toEqual([1, [['Billing.bill', 0, 'missed']]]);
-  });
-});
-
-/** Starts an instance with a job of 5 s, in a release or in today's code. */
-async function startBilling(name: Release | 'today', schedule: string, work: () => unknown = () => undefined) {
-  const release = name === 'today' ? undefined : await loadRelease(name);
-  const lock = (release?.WithLock ?? WithLock)('billing', name === '0.1.0+2' ? {} : { catchUp: '1h' });
-  const Billing = jobClass('Billing.bill', [Cron(schedule, UTC), lock], async () => {
-    runs.push(`${name} ${new Date().toISOString().slice(14, 16)}`);
-    await sleep(5000);
-    await work();
-  });
-  const instance = await start(Billing, release && { module: release.DistributedLockModule });
-  return { ...instance, locks: instance.app.get(release?.LockManager ?? LockManager) };
+interface Job {
+  readonly name?: string;
+  readonly cronName?: string;
+  readonly schedule?: string;
+  readonly options?: WithLockDecoratorOptions;
+  readonly store?: LockStore;
 }
 
-const fail = () => Promise.reject(new RangeError());
+let store: LockStore;
+/** The minute of each run's scheduled time, counted from `DUE`. With a loop, also the tenant. */
+let started: (number | string)[];
+let failing: (number | string)[];
 
-describe.each(['0.1.0+2', '0.1.0+3'] as const)('The history of %s', (release) => {
-  it.each(['done', 'failed', 'lost', 'missed'])('opens with a run that is %s', async (result) => {
-    const old = await startBilling(release, MONTHLY, result === 'failed' ? fail : undefined);
-    await pass(result === 'missed' ? 2000 : 12_000);
-    if (result === 'lost') old.crash();
-    if (result === 'missed') await old.stop();
-    await pass(20_000);
-    await old.stop();
-    const expected = [['Billing.bill', result === 'missed' ? 0 : 1, result === 'done' ? undefined : result]];
-    expect(await rows()).toEqual(expected);
-    runs = [];
-    await startBilling('today', MONTHLY);
-    await pass(120_000);
-    const isCaughtUp = release === '0.1.0+3' && (result === 'lost' || result === 'missed');
-    expect([runs.length, (await rows())[0]![2]]).toEqual(isCaughtUp ? [1, undefined] : [0, expected[0]![2]]);
+const at = (minute: number): Date => new Date(Number(DUE) + minute * MINUTE_MS);
+const minuteOf = (time: Date): number => (Number(time) - Number(DUE)) / MINUTE_MS;
+const upTo = (last: number): number[] => Array.from({ length: last + 1 }, (_, minute) => minute);
+const operator = (name: VersionName): LockManager => new VERSIONS[name].LockManager(store);
+
+async function work(run: number | string): Promise<void> {
+  started.push(run);
+  await sleep(5000);
+  if (failing.includes(run)) throw new RangeError();
+}
+
+function startJob(version: VersionName, job: Job = {}): ReturnType<typeof world.start> {
+  const { name = JOB, cronName, schedule = EACH_MINUTE, options = { catchUp: '1h' } } = job;
+  const { WithLock, ScheduledTime, DistributedLockModule: module } = VERSIONS[version];
+  const decorators = [Cron(schedule, { ...UTC, ...(cronName && { name: cronName }) }), WithLock('billing', options)];
+  const Billing = jobClass(name, decorators, (time) => work(minuteOf(time)), [ScheduledTime()]);
+  return world.start(Billing, { module, store: job.store ?? store });
+}
+
+/** Starts a cron job that calls a method with `oncePerTick` for the tenants a and b, and catches its errors. */
+async function startLoop(version: VersionName, { schedule = EACH_MINUTE }: Job = {}): ReturnType<typeof world.start> {
+  const { WithLock, DistributedLockModule: module } = VERSIONS[version];
+  const lock = WithLock('tenant:{0}', { oncePerTick: true, catchUp: '1h' });
+  const Billing = jobClass(JOB, [lock], work);
+  const Tasks = jobClass('Tasks.tick', [Cron(schedule, UTC)], async () => {
+    const billing = instance.app.get(Billing);
+    for (const tenant of ['a', 'b']) await billing.bill(tenant).catch(() => undefined);
   });
-});
+  const instance = await world.start([Billing, Tasks], { module, store });
+  return instance;
+}
 
-describe('With the release 0.1.0+3', () => {
-  const DIRECTIONS = [
-    ['0.1.0+3', 'today'],
-    ['today', '0.1.0+3'],
-  ] as const;
+/** Returns the status of the job, after checking that both versions read the same one. */
+async function status(): Promise<JobStatus> {
+  const [old, current] = [await operator('old').jobs(), await operator('new').jobs()];
+  expect(current).toMatchObject([...old]);
+  expect(current).toHaveLength(1);
+  return current[0]!;
+}
+
+async function expectNothingOpen(): Promise<void> {
+  const { incomplete, notDone, givenUp, retrying, missed, overdue } = await status();
+  expect({ incomplete, notDone, givenUp, retrying, missed, overdue }).toEqual({ missed: [], overdue: false });
+}
+
+// Redis and PostgreSQL have an archive, and the other stores have none.
+describe.each([ArchivingStore, MemoryStore])('A rolling deploy of jobs in simulated time, on %p', (Store) => {
+  beforeEach(() => void ([store, started, failing] = [new Store(), [], []]));
+
+  it.each([
+    { kind: 'job', start: startJob, runs: upTo(38) },
+    { kind: 'loop', start: startLoop, runs: upTo(38).flatMap(() => ['a', 'b']) },
+  ])('runs each time of a $kind once, also in a late rollback, without a warning', async ({ start, runs }) => {
+    let running = await start('old');
+    await pass(30_000);
+    for (const [, to] of DIRECTIONS) {
+      const next = await start(to);
+      await pass(2 * MINUTE_MS);
+      await running.stop();
+      await expectNothingOpen();
+      await pass(AFTER_DEPLOY_MS);
+      running = next;
+    }
+    await expectNothingOpen();
+    expect([started, world.lines]).toEqual([runs, []]);
+    const eventLogs = [...(await store.readLogs!()).keys()].filter((log) => log.startsWith(JOB));
+    expect(eventLogs.length > 0).toBe(store.logArchive === undefined);
+  });
+
+  it('knows each completed time and the failed one if the versions take turns', async () => {
+    failing = [2];
+    const job = { options: { retryFor: 0 } };
+    const instances = [await startJob('old', job), await startJob('new', job)];
+    const runners = [0, 0, 0, 1, 1, 0, 1, 0, 1, 1];
+    for (const runner of runners) {
+      instances[runner]!.store.heal();
+      instances[1 - runner]!.store.fail('acquire', 'reject');
+      await pass(MINUTE_MS);
+    }
+    expect((await status()).notDone).toMatchObject([{ first: at(2), count: 1 }]);
+    for (const name of ['old', 'new'] as const) {
+      for (const minute of [...runners.keys()].filter((each) => each !== 2)) {
+        expect(await operator(name).retryJob(JOB, { at: at(minute), ifIncomplete: true })).toBe(false);
+      }
+    }
+  });
 
   describe.each(DIRECTIONS)('from %s to %s', (from, to) => {
     it.each([
-      ['retryJob', 2, {}],
-      ['resolveJob', 1, { resolved: true }],
-    ] as const)('%s keeps its effect', async (decide, count, status) => {
-      const first = await startBilling(from, MONTHLY, fail);
+      { change: 'name', job: { name: 'Invoices.create' } },
+      { change: 'id', job: { cronName: 'invoices' } },
+    ])('finds the marker of a run after a change of its $change', async ({ job }) => {
+      // Without logs, only the marker shows that the time is done.
+      const [first, second] = [await startJob(from), await startJob(to, job)];
+      for (const method of ['acquire', 'readLogs'] as const) second.store.fail(method, 'reject');
+      first.store.fail('appendToLog', 'reject');
+      await pass(20_000);
+      second.store.heal();
+      await pass(40_000);
+      expect(started).toEqual([0]);
+    });
+
+    it.each([
+      { result: 'done', runs: [0], left: undefined },
+      { result: 'failed', runs: [0], left: 'failed' },
+      { result: 'lost', runs: [0, 0], left: undefined },
+      { result: 'missed', runs: [0], left: undefined },
+    ])('knows a run that is $result, and catches it up if that is needed', async ({ result, runs, left }) => {
+      if (result === 'failed') failing = [0];
+      const first = await startJob(from, { schedule: MONTHLY });
+      await pass(result === 'missed' ? 2000 : 12_000);
+      if (result === 'lost') first.crash();
+      if (result === 'missed') await first.stop();
       await pass(20_000);
       await first.stop();
-      expect(await first.locks[decide]('Billing.bill', DUE)).toBe(true);
-      const { locks } = await startBilling(to, MONTHLY);
-      await pass(120_000);
-      const [job] = await locks.jobs();
-      expect([runs.length, job!.incomplete, job]).toMatchObject([count, undefined, status]);
+      expect((await status()).incomplete?.result ?? 'done').toBe(result);
+      await startJob(to, { schedule: MONTHLY });
+      await pass(2 * MINUTE_MS);
+      expect([started, (await status()).incomplete?.result]).toEqual([runs, left]);
     });
 
-    it('an interrupted run is completed once beside both', async () => {
-      const { crash } = await startBilling(from, MONTHLY);
-      for (const name of [to, from]) await startBilling(name, MONTHLY);
+    it('takes a run for done that has left only its marker', async () => {
+      const first = await startJob(from, { schedule: MONTHLY });
       await pass(12_000);
-      crash();
-      await pass(120_000);
-      expect([runs.length, await rows()]).toEqual([2, [['Billing.bill', 2, undefined]]]);
+      first.store.fail('appendToLog', 'reject');
+      await pass(8000);
+      await first.stop();
+      await startJob(from, { schedule: MONTHLY });
+      await pass(2 * MINUTE_MS);
+      await startJob(to, { schedule: MONTHLY });
+      await pass(2 * MINUTE_MS);
+      await expectNothingOpen();
+      expect([started, (await status()).runs]).toMatchObject([[0], [{ result: 'done' }]]);
     });
-  });
 
-  it('no time runs twice or is reported during a deployment, a rollback and another deployment', async () => {
-    let last = await startBilling('0.1.0+3', EACH_MINUTE);
-    await pass(20_000);
-    for (const name of ['today', '0.1.0+3', 'today'] as const) {
-      const next = await startBilling(name, EACH_MINUTE);
-      await pass(117_000);
-      await last.stop();
-      await pass(120_000);
-      last = next;
-    }
-    const minutes = runs.map((run) => Number(run.slice(-2)));
-    expect([minutes, world.linesWith('Billing.bill')]).toEqual([Array.from({ length: 13 }, (_, minute) => minute), []]);
-    expect(await rows()).toEqual([['Billing.bill', 13, undefined]]);
+    it('reports no time as missed whose `once` was done already', async () => {
+      const job = { options: { once: () => 'January', rememberFor: '1d' } } as const;
+      const first = await startJob(from, job);
+      await pass(2.5 * MINUTE_MS);
+      await startJob(to, job);
+      await first.stop();
+      await pass(2 * MINUTE_MS);
+      await expectNothingOpen();
+      expect([started, world.lines]).toEqual([[0], []]);
+    });
+
+    it('catches up each time of a downtime once, side by side', async () => {
+      const first = await startJob(from, { options: ALL_TIMES });
+      await pass(20_000);
+      await first.stop();
+      jest.setSystemTime(at(4.2));
+      for (const name of [to, from]) await startJob(name, { options: ALL_TIMES });
+      await pass(2.5 * MINUTE_MS);
+      await expectNothingOpen();
+      expect(started.toSorted()).toEqual(upTo(6));
+    });
+
+    it('keeps a pause until the other version ends it, and reports none of its times', async () => {
+      const first = await startJob(from);
+      await pass(20_000);
+      await startJob(to);
+      await operator(to).pauseJob(JOB);
+      await pass(2 * MINUTE_MS);
+      await operator(from).resumeJob(JOB);
+      await pass(MINUTE_MS);
+      await first.stop();
+      await pass(MINUTE_MS);
+      await expectNothingOpen();
+      expect([started, world.lines]).toEqual([[0, 3, 4], []]);
+    });
+
+    it('keeps the runs that were given up, and what an operator has decided about them', async () => {
+      failing = [0, 1, 2];
+      const first = await startJob(from, { options: ALL_TIMES });
+      await pass(3.5 * MINUTE_MS);
+      await first.stop();
+      expect((await status()).givenUp?.map(({ scheduledAt }) => minuteOf(scheduledAt))).toEqual([0, 1, 2]);
+      [started, failing] = [[], []];
+      expect([await operator(from).resolveJob(JOB, at(0)), await operator(from).retryJob(JOB, at(1))]).toEqual([
+        true,
+        true,
+      ]);
+      for (const name of [to, from]) await startJob(name, { options: ALL_TIMES });
+      await pass(MINUTE_MS);
+      expect((await status()).givenUp?.map(({ scheduledAt }) => minuteOf(scheduledAt))).toEqual([2]);
+      expect(started).toEqual([1, 4]);
+    });
+
+    it('continues the retry of a range', async () => {
+      const job = { schedule: '0 * * * *', options: {} };
+      const beforeDowntime = await startJob(from, job);
+      await pass(20_000);
+      await beforeDowntime.stop();
+      jest.setSystemTime(at(8 * 60 + 10));
+      await operator(from).retryJob(JOB, { at: at(60), until: at(8 * 60), ifIncomplete: true });
+      const first = await startJob(from, job);
+      // The third run ends during the shutdown.
+      while (started.length < 3) await pass(100);
+      await pass(4500);
+      await first.stop();
+      expect((await status()).retrying).toHaveLength(1);
+      await startJob(to, job);
+      await pass(3 * MINUTE_MS);
+      const { notDone, retrying } = await status();
+      expect([started, notDone, retrying]).toEqual([upTo(8).map((hour) => hour * 60), undefined, undefined]);
+    });
+
+    it('retries only the failed call of a loop', async () => {
+      failing = ['a'];
+      const first = await startLoop(from, { schedule: MONTHLY });
+      await pass(30_000);
+      await first.stop();
+      failing = [];
+      expect(await operator(from).retryJob(JOB)).toBe(true);
+      await startLoop(to, { schedule: MONTHLY });
+      await pass(2 * MINUTE_MS);
+      await expectNothingOpen();
+      expect(started).toEqual(['a', 'b', 'a']);
+    });
+
+    it('completes a loop that the deploy has interrupted', async () => {
+      const first = await startLoop(from, { schedule: MONTHLY });
+      await pass(17_000);
+      await first.stop();
+            await startLoop(to, { schedule: MONTHLY });
+      await pass(2 * MINUTE_MS);
+      await expectNothingOpen();
+      expect(started).toEqual(['a', 'b', 'b']);
+    });
+
+    it('does not take a forgotten job for lost data', async () => {
+      for (const name of [from, to]) await startJob(name);
+      await pass(1.5 * MINUTE_MS);
+      expect(await operator(from).forgetJob(JOB)).toBe(true);
+      await pass(3 * MINUTE_MS);
+      expect([started, world.linesWith(PHRASES.dataLoss)]).toEqual([upTo(4), []]);
+    });
   });
 });
 
-it('opens the history of a loop with `oncePerTick` from 0.1.0+3, and bills no tenant twice beside it', async () => {
-  const release = await loadRelease('0.1.0+3');
-  const startLoop = (lock: typeof WithLock, module?: Parameters<typeof start>[1]) => {
-    const Tenants = jobClass('Tenants.bill', [lock('tenant:{0}', { oncePerTick: true })], async (tenant: string) => {
-      runs.push(`${tenant} ${new Date().getUTCHours()}`);
-      await sleep(1000);
-      if (runs.length === 2) await fail();
-    });
-    const Loop = jobClass('Loop.run', [Cron('0 * * * *', UTC)], async () => {
-      for (const tenant of ['a', 'b', 'c'])
-        await (
-          await instance
-        ).app
-          .get(Tenants)
-          .bill(tenant)
-          .catch(() => undefined);
-    });
-    const instance = start([Tenants, Loop], module);
-    return instance;
+it('A rolling deploy skips the copies of events that the last release writes while it fills the archive', async () => {
+  [store, started, failing] = [new ArchivingStore(), [], []];
+  const runOnce = async (name: VersionName, job?: Job): Promise<void> => {
+    const instance = await startJob(name, job);
+    await pass(57_000);
+    await instance.stop();
   };
-  await startLoop(release.WithLock as typeof WithLock, { module: release.DistributedLockModule });
-  await pass(60_000);
-  expect(await rows()).toEqual([['Tenants.bill', 3, 'failed']]);
-  await startLoop(WithLock);
-  await pass(3_600_000);
-  expect(runs.sort()).toEqual(['a 3', 'a 4', 'b 3', 'b 4', 'c 3', 'c 4']);
-  expect(await rows()).toEqual([['Tenants.bill', 6, undefined]]);
+  // Without an archive, the events go to the shared logs.
+  await runOnce('old', { store: Object.assign(new FaultyStore(store), { logArchive: undefined }) as never });
+  await runOnce('old');
+  expect([...(await store.readLogs!()).values()].join()).toContain('{"archived":true');
+  await runOnce('new');
+  await runOnce('old');
+  await expectNothingOpen();
+  expect([started, (await status()).runs.length, world.lines]).toEqual([upTo(3), 4, []]);
 });

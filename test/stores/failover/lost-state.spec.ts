@@ -4,7 +4,6 @@ import type { FailoverRecord } from '../../../lib/stores/fallback-store.js';
 import { schemaSql } from '../../../lib/stores/postgres/index.js';
 import { eventually } from '../../support/eventually.js';
 import { RedisServer } from '../../support/servers/redis-server.js';
-import { LAST_RELEASE, loadRelease } from '../../support/releases.js';
 import { PostgresLab } from '../postgres/postgres-lab.js';
 import { changeTo, Instance, LEASE_MS, TTL_MS } from './instances.js';
 
@@ -93,20 +92,5 @@ describe('If the table with the failover state is dropped', () => {
     expect(a.lease.record!.epoch).toBeGreaterThan(epoch);
     await changeTo('REDIS', a);
     expect(await a.nextToken('reset')).toBeGreaterThan(token);
-  });
-
-  it('an instance of the last release does not return to Redis under a key on PostgreSQL', async () => {
-    type Entry = typeof import('../../../lib/stores/postgres/index.js');
-    const { connectPostgres } = await loadRelease<Entry>(LAST_RELEASE, './postgres');
-    const earlier = await connectPostgres({ connection: lab.server.url, timeout: '20s' });
-    lab.onEnd(() => earlier.close());
-    await changeTo('POSTGRES', a);
-    await a.hold('beside');
-    await dropTables();
-    await lab.open(); // creates the tables, and sends no report
-    const terms = { leaseMs: LEASE_MS, ttlMs: TTL_MS, countsForMs: LEASE_MS, highestToken: 0 };
-    const { state, epoch } = await earlier.sendReport({ instance: 'earlier', redis: 'up', expired: [], ...terms });
-    expect(state).toBe('DRAINING');
-    expect(await earlier.changeState(epoch, 'REDIS', 'Redis works')).toMatchObject({ state: 'DRAINING' });
   });
 });

@@ -3,14 +3,10 @@ import { expectWholeAppends } from '../whole-appends.js';
 import { Injectable } from '@nestjs/common';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
-import { systemRuntime } from '../../../lib/common/runtime.js';
 import { DistributedLockModule, ScheduledTime, WithLock } from '../../../lib/index.js';
-import type * as kubernetes from '../../../lib/stores/kubernetes/index.js';
 import { Logs } from '../../../lib/stores/kubernetes/logs.js';
 import { MARKS_PER_BUCKET } from '../../../lib/stores/kubernetes/marks.js';
 import { eventually } from '../../support/eventually.js';
-import { START_LIMIT_MS } from '../../support/servers/kubernetes-server.js';
-import { loadRelease } from '../../support/releases.js';
 import type { KubernetesLab } from './kubernetes-lab.js';
 
 const TTL_MS = 600_000;
@@ -115,28 +111,14 @@ export function recordsCases(lab: KubernetesLab): void {
     expect([...(await logs.read()).keys()].sort()).toEqual(['2', '3']);
   });
 
-  it(
-    'keeps 0.1.0+2, which knows neither, from repeating a run and from deleting them',
-    async () => {
-      const release = await loadRelease<typeof kubernetes>('0.1.0+2', './kubernetes');
-      const [locks, store] = [await lab.openManager(), await lab.open()];
-      await store.appendToLog('log', 'entry', TTL_MS);
-      await locks.withLock('k', { once: 'tick' }, () => undefined);
-      let monotonicMs = 0;
-      const runtime = { ...systemRuntime, clock: { wall: Date.now, monotonic: () => monotonicMs } };
-      const old = await release.connectKubernetes({ ...lab.server.options, timeout: '20s' }, undefined, runtime);
-      lab.onEnd(() => old.close());
-      expect(await old.acquire('k', 'old', TTL_MS)).toMatchObject({ acquired: false, released: true });
-      monotonicMs += 6000;
-      expect(await old.acquire('k', 'old', TTL_MS)).toMatchObject({ acquired: true });
-      expect(await locks.tryAcquire('k')).toBeNull();
-      await old.release('k', 'old');
-      await eventually(async () => {
-        await old.deleteUnusedLeases(-TTL_MS);
-        expect(await store.inspect('k')).toEqual({ locked: false });
-      });
-      expect([await locks.isDone('k', 'tick'), (await store.readLogs()).get('log')]).toEqual([true, ['entry']]);
-    },
-    START_LIMIT_MS,
-  );
+  it('keeps marks and logs when it deletes unused objects', async () => {
+    const [locks, store] = [await lab.openManager(), await lab.open()];
+    await store.appendToLog('log', 'entry', TTL_MS);
+    await locks.withLock('k', { once: 'tick', rememberFor: '1d' }, () => undefined);
+    await eventually(async () => {
+      await store.deleteUnusedLeases(-TTL_MS);
+      expect(await store.inspect('k')).toEqual({ locked: false });
+    });
+    expect([await locks.isDone('k', 'tick'), (await store.readLogs()).get('log')]).toEqual([true, ['entry']]);
+  });
 }

@@ -1,12 +1,11 @@
 import { beforeEach } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
-import * as today from 'nestjs-fenced-lock';
+import { WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { jobClass, MONTHLY, sleep, UTC, type setUpApplications } from '../../support/locks/job-application.js';
 
 export const NAME = 'Reports.send';
 
 interface LoopInstance {
-  readonly release?: Pick<typeof today, 'DistributedLockModule' | 'WithLock'>;
   readonly schedule?: string;
   readonly onModuleDestroy?: () => unknown;
 }
@@ -34,16 +33,16 @@ export function setUpTenants(world: ReturnType<typeof setUpApplications>) {
   }
 
   async function startLoop(
-    options: today.WithLockDecoratorOptions = { catchUp: '3d' },
-    { release = today, schedule = MONTHLY, onModuleDestroy }: LoopInstance = {},
+    options: WithLockDecoratorOptions = { catchUp: '3d' },
+    { schedule = MONTHLY, onModuleDestroy }: LoopInstance = {},
   ) {
-    const Reports = jobClass(NAME, [release.WithLock('tenant:{0}', { oncePerTick: true, ...options })], send);
+    const Reports = jobClass(NAME, [WithLock('tenant:{0}', { oncePerTick: true, ...options })], send);
     Object.assign(Reports.prototype, { onModuleDestroy });
     const Tasks = jobClass('Tasks.tick', [Cron(schedule, UTC)], async () => {
       for (let tenant = tenants.first; tenant < tenants.count; tenant++)
         await reports.send(tenant).catch(() => undefined);
     });
-    const instance = await world.start([Reports, Tasks], { module: release.DistributedLockModule });
+    const instance = await world.start([Reports, Tasks]);
     const reports = instance.app.get(Reports);
     return instance;
   }

@@ -4,7 +4,7 @@
  * `--seeds 200` gives each scenario exactly that many seeds. With `--runs`, stories get a tenth.
  * `--mutations` prints a table with the number of seeds until each mutation is detected. `--runs` is then the highest number of seeds.
  * `--write` updates the tables in docs/reports/simulation.md, and with `--scenario stories` only that of the stories. Mutations are not counted there.
- * `--compare <version or commit>` plays stories on that build and on the working tree, or on `--commit <version or commit>`.
+ * `--compare <last release or commit>` plays stories on that build and on the working tree, or on `--commit <commit>`.
  * The exit code is 1 if they differ.
  * `--commit <commit>` alone counts the stories in which that commit breaks each rule. `--commit .` is the working tree. `--shrink` prints the fewest steps of a seed that break its first rule.
  */

@@ -279,14 +279,7 @@ export class SimulatedPostgres {
   changeState(epoch: number, to: FailoverState, reason: string, copiedKeys: readonly string[] = []): FailoverRecord {
     const record = this.#record;
     const returnsToRedis = record.state === 'BOTH' && to === 'REDIS';
-    const hasKeptKeys = [...this.#fences.values()].some(({ keptUntil }) => keptUntil > this.nowMs);
-    const hasEarlierRelease = [...this.#instances.keys()].some((name) => !this.#gracePeriods.has(name));
-    if (
-      record.epoch !== epoch ||
-      (to === 'REDIS' && (this.hasPostgresOnlyLocks || (hasKeptKeys && hasEarlierRelease)))
-    ) {
-      return this.#readRecord();
-    }
+    if (record.epoch !== epoch || (to === 'REDIS' && this.hasPostgresOnlyLocks)) return this.#readRecord();
     if (returnsToRedis) {
       const fences = [...this.#fences].filter(([key]) => !copiedKeys.includes(key));
       this.tokenFloor = this.nextTokenFloor(fences.map(([, { token }]) => token));

@@ -156,9 +156,7 @@ class Simulation {
       timeline: this.#timeline,
       settings: this.#settings,
       running: this.#instances.filter(({ process }) => process.alive).map(({ application }) => application),
-      // An earlier release doesn't say which ttl it uses.
-      heldTtlMs:
-        this.versions.length > 1 ? postgres.sessionTimeoutMs : Math.max(...counted.map((one) => one.heldTtlMs)),
+      heldTtlMs: Math.max(...counted.map((one) => one.heldTtlMs)),
       sessionTimeoutMs: postgres.sessionTimeoutMs,
     });
     if (violation) this.#report(violation);

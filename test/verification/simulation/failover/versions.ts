@@ -15,12 +15,13 @@ const FILES = [
 
 /** The code that an instance runs. */
 export type Version = typeof TODAY;
-export type VersionName = 'today' | '0.5.0';
+export type VersionName = 'today' | 'last release';
 
 export async function loadVersion(name: VersionName): Promise<Version> {
   if (name === 'today') return TODAY;
   // This loads swc, which most scenarios don't need.
-  const { releaseFolder } = await import('../../../support/releases.js');
-  const urls = FILES.map((file) => pathToFileURL(join(releaseFolder(name), 'dist/esm', file)).href);
+  const { commitFolder, LAST_RELEASE } = await import('../../../support/releases.js');
+  const folder = commitFolder(LAST_RELEASE);
+  const urls = FILES.map((file) => pathToFileURL(join(folder, 'dist/esm', file)).href);
   return Object.assign({}, ...(await Promise.all(urls.map((url) => import(url)))));
 }

@@ -20,9 +20,9 @@ const MIXES: Pick<Mix, 'kinds'>[] = [
   { kinds: ['rate'] },
 ];
 
-async function findStall(mix: Mix): Promise<MixResult | undefined> {
+async function findStall(mix: Mix, play: 'playMix' | 'playMixWithUnsortedReservations' = 'playMix'): Promise<MixResult | undefined> {
   for (let seed = 1; seed <= SEEDS; seed++) {
-    const result = await call('playMix', mix, seed);
+    const result = await call(play, mix, seed);
     if (result.longestIdleMs > LONGEST_IDLE_MS[mix.store] || result.errors.length > 0) return result;
   }
   return undefined;
@@ -35,8 +35,8 @@ describe('Waiting calls without faults, in simulated time', () => {
     });
   });
 
-  it.each(MIXES.slice(0, 2))('stall with 0.9.2, whose lists wait in a circle: $kinds', async ({ kinds }) => {
-    const stall = await findStall({ store: 'one Redis', kinds, release: '0.9.2' });
+  it.each(MIXES.slice(0, 2))('stall if lists reserve their keys in any order: $kinds', async ({ kinds }) => {
+    const stall = await findStall({ store: 'one Redis', kinds }, 'playMixWithUnsortedReservations');
     expect(stall?.longestIdleMs).toBeGreaterThan(400);
   });
 });

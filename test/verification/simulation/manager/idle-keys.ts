@@ -1,6 +1,6 @@
 import { setImmediate } from 'node:timers/promises';
 import { LockManager, type LockOptions } from '../../../../lib/index.js';
-import { loadRelease } from '../../../support/releases.js';
+import { SlowKey } from '../../../../lib/locks/acquiring/slow-key.js';
 import { Prng } from '../prng.js';
 import { SimulatedProcess } from '../simulated-process.js';
 import { Timeline } from '../timeline.js';
@@ -34,8 +34,6 @@ const KINDS = {
 export interface Mix {
   readonly store: keyof typeof STORES;
   readonly kinds: readonly (keyof typeof KINDS)[];
-  /** The release of the lock managers. Default: today's code. */
-  readonly release?: string;
 }
 
 export interface MixResult {
@@ -47,14 +45,13 @@ export interface MixResult {
 }
 
 /** Lets one to three processes make random calls with a few ms of work, without faults. */
-export async function playMix({ store, kinds, release }: Mix, seed: number): Promise<MixResult> {
-  const Manager = release ? (await loadRelease(release)).LockManager : LockManager;
+export async function playMix({ store, kinds }: Mix, seed: number): Promise<MixResult> {
   const random = new Prng(seed);
   const timeline = new Timeline();
   const connect = STORES[store](timeline);
   const managers = Array.from({ length: 1 + random.below(3) }, (_, index) => {
     const process = new SimulatedProcess(`p${index}`, 1, timeline, new Prng(seed * 3 + index));
-    return new Manager(connect(process, ROUND_TRIP_MS * random.between(0.5, 1)), {}, process);
+    return new LockManager(connect(process, ROUND_TRIP_MS * random.between(0.5, 1)), {}, process);
   });
   const sleep = (ms: number) => new Promise<void>((resolve) => timeline.schedule(ms, resolve));
   const keyCount = random.pick([4, 10]);
@@ -94,6 +91,17 @@ export async function playMix({ store, kinds, release }: Mix, seed: number): Pro
   while (timeline.runNext(2 * WAIT_MS)) await setImmediate();
   await Promise.all(calls);
   return { seed, longestIdleMs, errors };
+}
+
+/** A mutation: each list reserves all its free keys, also those that sort after the busy one. */
+export async function playMixWithUnsortedReservations(mix: Mix, seed: number): Promise<MixResult> {
+  const original = Object.getOwnPropertyDescriptor(SlowKey.prototype, 'is')!;
+  SlowKey.prototype.is = () => true;
+  try {
+    return await playMix(mix, seed);
+  } finally {
+    Object.defineProperty(SlowKey.prototype, 'is', original);
+  }
 }
 
 function pickKeys(random: Prng, size: number, keyCount: number): string[] {

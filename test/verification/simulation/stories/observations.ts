@@ -90,7 +90,7 @@ export interface Costs {
   writes: number;
   /** How often `cron` has searched for a scheduled time, which takes about a millisecond. */
   searches: number;
-  /** How often the package has calculated a scheduled time itself. Releases up to 0.8.0 never do. */
+  /** How often the package has calculated a scheduled time itself. */
   calculations: number;
 }
 

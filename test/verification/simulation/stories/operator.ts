@@ -105,7 +105,7 @@ export class Operator {
     return [{ first: Math.min(...ends), last: Math.max(...ends) }, ...others];
   }
 
-  /** Runs an advised command without looking at the data. An earlier release ignores `ifIncomplete`. */
+  /** Runs an advised command without looking at the data. */
   async obey(times: Times, ifIncomplete: boolean): Promise<void> {
     if (times.first < times.last && ifIncomplete) return this.#retryRange(times);
     const time = times.first;
@@ -116,7 +116,6 @@ export class Operator {
     });
   }
 
-  /** Releases up to 0.8.0 ignore `until`, and retry only the first time. */
   #retryRange({ first, last }: Times): Promise<void> {
     return this.#act(async (locks, job) => {
       const { schedule } = this.seen.lives.at(-1)!;

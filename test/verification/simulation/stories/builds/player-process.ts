@@ -14,7 +14,7 @@ export interface Request {
 Error.stackTraceLimit = 0;
 
 const build = Promise.all(process.argv.slice(2).map((url) => import(url))).then(([api, runtime, fields]): Build => {
-  if (fields) countCalculations(fields.CronFields);
+  countCalculations(fields.CronFields);
   return { ...api, ...runtime };
 });
 

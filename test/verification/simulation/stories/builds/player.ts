@@ -4,7 +4,7 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, writeFile
 import { dirname, join } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { deserialize, serialize } from 'node:v8';
-import { commitFolder } from '../../../../support/releases.js';
+import { buildFolder } from '../../../../support/releases.js';
 import type { Observations } from '../observations.js';
 import type { Scenario } from '../scenarios.js';
 import type { Request } from './player-process.js';
@@ -30,18 +30,16 @@ export class Player {
   readonly #cache: string;
   #process: ChildProcess | undefined;
 
-  /** @param revision a released version, anything that names a commit for git, or `.` for the files in `lib`. */
+  /** @param revision the last release, a git revision, the folder of a built clone, or `.` for the files in `lib`. */
   constructor(
     revision = '.',
     private readonly limitMs = STORY_LIMIT_MS,
   ) {
     const isCommit = revision !== '.';
-    const folder = isCommit ? commitFolder(revision) : root;
+    const folder = isCommit ? buildFolder(revision) : root;
     this.name = isCommit ? revision : 'the working tree';
-    // A build has the fields of cron expressions in one of two places, and the earliest releases have none.
-    this.#modules = ['index', 'common/runtime', 'jobs/schedule/cron-fields', 'jobs/cron-fields']
+    this.#modules = ['index', 'common/runtime', 'jobs/schedule/cron-fields']
       .map((name) => join(folder, isCommit ? `dist/esm/${name}.js` : `lib/${name}.ts`))
-      .filter((file) => existsSync(file))
       .map((file) => pathToFileURL(file).href);
     const inputs = [
       ...readSources(join(folder, 'lib')),

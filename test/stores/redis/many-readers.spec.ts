@@ -6,7 +6,6 @@ import { LockScripts } from '../../../lib/stores/redis/node/lock-scripts.js';
 import { eventually } from '../../support/eventually.js';
 import { LEAST_RULES } from '../../support/servers/least-user.js';
 import { RedisServer } from '../../support/servers/redis-server.js';
-import { loadRelease } from '../../support/releases.js';
 import { Prng } from '../../verification/simulation/prng.js';
 
 type Store = Awaited<ReturnType<typeof connectRedis>>;
@@ -16,22 +15,19 @@ const HOUR_MS = 3_600_000;
 let server: RedisServer;
 let admin: Redis;
 let store: Store;
-let released: Store;
-let unversioned: Store;
+let other: Store;
 
 beforeAll(async () => {
-  const releases = [await loadRelease('0.1.0+2'), await loadRelease('0.1.0')] as const;
   server = await RedisServer.start();
   admin = new Redis(server.port, '127.0.0.1');
   await admin.call('ACL', 'SETUSER', 'least', 'on', '>secret', ...LEAST_RULES);
   const options = { nodes: [server.url], ttlMs: 30_000, nodeTimeout: '20s', quarantine: 0 };
   store = await connectRedis({ ...options, nodes: [`redis://least:secret@127.0.0.1:${server.port}`] });
-  released = await releases[0].connectRedis(options);
-  unversioned = await releases[1].connectRedis(options);
+  other = await connectRedis(options);
 }, 180_000);
 beforeEach(async () => void (await admin.flushall()));
 afterAll(async () => {
-  await Promise.all([store, released, unversioned].map(async (each) => each?.close?.()));
+  await Promise.all([store, other].map(async (each) => each?.close?.()));
   admin?.disconnect();
   await server?.stop();
 });
@@ -61,22 +57,22 @@ describe('Many readers of one key on Redis', () => {
     expect(commandsEach[1]! / commandsEach[0]!).toBeLessThan(1.3);
   });
 
-  it('hold it exactly until the last end, beside the readers and writers of the releases', async () => {
+  it('hold it exactly until the last end, beside the readers and writers of another instance', async () => {
     const random = new Prng(1);
     const hoursOf = new Map((await addReaders(150, 'a')).map((owner) => [owner, 1]));
     for (let round = 0; hoursOf.size > 0; round++) {
       const verb = random.pick([round < 400 ? 'acquire' : 'release', 'renew', 'release'] as const);
       const last = [...hoursOf].sort(([, a], [, b]) => b - a).map(([name]) => name);
       const known = random.chance(0.3) ? last[0]! : random.pick(last);
-      const owner = verb === 'acquire' ? `${random.pick(['old', 'new'])}/${round}` : known;
+      const owner = verb === 'acquire' ? `${random.pick(['other', 'own'])}/${round}` : known;
       const hours = random.pick([...Array(50).keys()]) + 1;
-      const result = await (owner.startsWith('old') ? released : store).shared![verb]('k', owner, hours * HOUR_MS);
+      const result = await (owner.startsWith('other') ? other : store).shared![verb]('k', owner, hours * HOUR_MS);
       expect(typeof result === 'boolean' ? result : result.acquired).toBe(true);
       if (verb === 'release') hoursOf.delete(owner);
       else hoursOf.set(owner, hours);
       const { readers = 0, remainingMs = 0 } = await store.inspect!('k');
       expect([readers, Math.round(remainingMs / HOUR_MS)]).toEqual([hoursOf.size, Math.max(0, ...hoursOf.values())]);
-      const writer = await random.pick([store, released, unversioned]).acquire('k', 'writer/1', HOUR_MS);
+      const writer = await random.pick([store, other]).acquire('k', 'writer/1', HOUR_MS);
       expect(writer.acquired).toBe(hoursOf.size === 0);
     }
   });
@@ -98,24 +94,24 @@ describe('Many readers of one key on Redis', () => {
 
   it('stay released after a release by force, when new readers fill the same groups', async () => {
     const forced = await addReaders(300, 'forced');
-    expect(await released.forceRelease!('k')).toBe(true);
+    expect(await other.forceRelease!('k')).toBe(true);
     const later = await addReaders(300, 'later');
     expect(await Promise.all(forced.map((owner) => store.shared!.renew('k', owner, HOUR_MS)))).not.toContain(true);
     await releaseAll(later);
     expect(await store.inspect!('k')).toMatchObject({ locked: false });
   });
 
-  it.each(['new', 'old'])('are kept away for a waiting %s writer when another one gives up', async (version) => {
-    const other = version === 'old' ? released : store;
+  it.each(['this', 'another'])('are kept away for a waiting writer of %s instance when a second one gives up', async (instance) => {
+    const patient = instance === 'this' ? store : other;
     await addReaders(1, 'a');
     // Repeated if the machine is so slow that the announcement expires.
     await eventually(async () => {
       await admin.del('lock:{k}:writer', 'lock:{k}:writers');
-      await other.acquire('k', 'patient/1', HOUR_MS, {});
-      await other.inspect!('k');
+      await patient.acquire('k', 'patient/1', HOUR_MS, {});
+      await patient.inspect!('k');
       await store.acquire('k', 'impatient/1', HOUR_MS, {});
       store.shared!.withdrawWriter!('k', 'impatient/1');
-      for (const { shared } of [store, released]) {
+      for (const { shared } of [store, other]) {
         expect(await shared!.acquire('k', 'reader/1', HOUR_MS)).toMatchObject({ acquired: false });
       }
     });

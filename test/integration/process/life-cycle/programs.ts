@@ -1,7 +1,6 @@
 import { build, type BuildOptions, type Plugin } from 'esbuild';
 import { symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { LAST_RELEASE, releaseEntry } from '../../../support/releases.js';
 import { root, runCommand } from '../../packed-package/run-command.js';
 
 /** For each range of Nest, a range of `@nestjs/schedule` that accepts it. */
@@ -15,7 +14,7 @@ export const OTHER_VERSIONS: Readonly<Record<string, string>> = {
   '12': '12',
 };
 
-/** The paths of `scenarios.ts`, built with one version of this package. */
+/** The paths of `scenarios.ts`, built with this package. */
 export interface Programs {
   /** Loads Nest and this package from their own files. */
   readonly modules: string;
@@ -23,18 +22,15 @@ export interface Programs {
 }
 
 const COMMON: BuildOptions = { bundle: true, platform: 'node', keepNames: true, logLevel: 'error' };
-const SCENARIOS = join(root, 'test/integration/upgrade/life-cycle/scenarios.ts');
+const SCENARIOS = join(root, 'test/integration/process/life-cycle/scenarios.ts');
 
 /**
  * @param version a key of `OTHER_VERSIONS`. Any other text stands for the Nest of this repository.
  * @param folder is empty, and outside of the repository, where an old Nest would find the packages of the new one
  */
-export async function buildPrograms(version: string, folder: string): Promise<Record<'release' | 'today', Programs>> {
+export async function buildPrograms(version: string, folder: string): Promise<Programs> {
   await installNest(folder, version);
-  return {
-    release: await buildWith(releaseEntry(LAST_RELEASE), join(folder, 'release')),
-    today: await buildWith(join(root, 'lib/index.ts'), join(folder, 'today')),
-  };
+  return buildWith(join(root, 'lib/index.ts'), folder);
 }
 
 async function installNest(folder: string, version: string): Promise<unknown> {

@@ -3,11 +3,11 @@ import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import { DistributedLockModule, LockManager, LockSignal, WithLock } from 'nestjs-fenced-lock';
 import { once } from 'node:events';
-import { eventually } from '../../support/eventually.js';
-import { allIfThorough } from '../../support/thorough.mjs';
-import { storesOf, today } from './deployments.js';
+import { eventually } from '../support/eventually.js';
+import { STORES, today } from '../support/servers/deployments.js';
+import { allIfThorough } from '../support/thorough.mjs';
 
-const stores = allIfThorough(storesOf('0.1.0+2'));
+const stores = allIfThorough(STORES);
 const PATIENT = { timeoutMs: 60_000, everyMs: 200 };
 
 it.concurrent.each(stores)('`catchUp` completes a run that a deployment has interrupted, on $name', async (store) => {

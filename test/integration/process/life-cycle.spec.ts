@@ -32,10 +32,6 @@ const SCENARIOS: readonly ScenarioName[] = [
   'an instrument',
   'both copies in two applications',
   'both copies in one application',
-];
-
-/** Release 0.9.1 breaks the promise in these, so they are not compared. */
-const REPAIRED: readonly ScenarioName[] = [
   'close() during close()',
   'a signal and close() of a hybrid application',
   'a microservice of a second @nestjs/core',
@@ -43,6 +39,13 @@ const REPAIRED: readonly ScenarioName[] = [
 
 /** Their work begins during the startup, so the shutdown doesn't wait for it before `onModuleDestroy`. */
 const WORK_AT_STARTUP = /in (onModuleInit|onApplicationBootstrap)$/;
+
+/** The beginning of the name of a scenario, and the problem that it causes. */
+const INTENDED_PROBLEMS: readonly [string, RegExp][] = [
+  ['an error in', /RangeError/],
+  ['close() before init()', /locked call: LockOptionsError$/],
+  ['both copies in one application', /more than once: Work\.poll/],
+];
 
 /** Checks that the work of each application ends before the first hook in which a database can close. */
 function expectWorkToEndFirst(lines: readonly string[], scenario: ScenarioName): void {
@@ -53,6 +56,27 @@ function expectWorkToEndFirst(lines: readonly string[], scenario: ScenarioName):
   for (const end of ends) {
     const hookOfApplication = new RegExp(`^${end.split(' ')[0]} .* ${hook},`);
     expect(lines.slice(0, lines.indexOf(end))).not.toContainEqual(expect.stringMatching(hookOfApplication));
+  }
+}
+
+/** Checks that each lock store closes once, and that nothing fails unless the scenario causes it. */
+function expectCleanRun(lines: readonly string[], scenario: ScenarioName): void {
+  const stores = /^(two applications|both copies)/.test(scenario) ? 2 : 1;
+  expect(lines.filter((line) => line === 'store closed')).toHaveLength(stores);
+  const problems = lines.filter((line, index) => {
+    if (line.endsWith('LockShutdownError')) return index < lines.lastIndexOf('store closed');
+    return /^(warning|error):|Error$|^status (?!200)/.test(line);
+  });
+  const [, intended] = INTENDED_PROBLEMS.find(([name]) => scenario.startsWith(name)) ?? [];
+  expect(problems.filter((line) => !intended?.test(line))).toEqual([]);
+  expect(problems.length > 0).toBe(intended !== undefined);
+}
+
+/** Checks that each application that has started elects its leader, and only after its last startup hook. */
+function expectLeadersToStartLast(lines: readonly string[]): void {
+  const names = lines.flatMap((line) => /^(\w+) root started$/.exec(line)?.[1] ?? []);
+  for (const name of names) {
+    expect(lines.indexOf(`${name} leads`)).toBeGreaterThan(lines.indexOf(`${name} root started`));
   }
 }
 
@@ -72,7 +96,7 @@ async function record(program: string, scenario: ScenarioName): Promise<string[]
 }
 
 describe.each(['of the lock file', ...onlyIfThorough(Object.keys(OTHER_VERSIONS))])('With Nest %s', (version) => {
-  let programs: Record<'release' | 'today', Programs>;
+  let programs: Programs;
   let folder: string;
   beforeAll(async () => {
     folder = await mkdtemp(join(tmpdir(), 'life-cycle-'));
@@ -80,24 +104,14 @@ describe.each(['of the lock file', ...onlyIfThorough(Object.keys(OTHER_VERSIONS)
   });
   afterAll(() => removeFolder(folder));
 
-  async function compare(kind: keyof Programs, scenario: ScenarioName): Promise<void> {
-    const [release, today] = await Promise.all(
-      [programs.release, programs.today].map((each) => record(each[kind], scenario)),
-    );
-    expectWorkToEndFirst(today!, scenario);
-    expect(today).toEqual(release);
+  async function check(kind: keyof Programs, scenario: ScenarioName): Promise<void> {
+    const lines = await record(programs[kind], scenario);
+    expectWorkToEndFirst(lines, scenario);
+    expectCleanRun(lines, scenario);
+    expectLeadersToStartLast(lines);
   }
 
-  it.each(SCENARIOS)('the start and the shutdown equal those of the last release for %s', (scenario) =>
-    compare('modules', scenario),
-  );
+  it.each(SCENARIOS)('the start and the shutdown keep their order for %s', (scenario) => check('modules', scenario));
 
-  it.each(REPAIRED)('the work ends first, and the lock store closes once, for %s', async (scenario) => {
-    const lines = await record(programs.today.modules, scenario);
-    expectWorkToEndFirst(lines, scenario);
-    expect(lines.filter((line) => /^(warning|error|store closed)|Error$/.test(line))).toEqual(['store closed']);
-  });
-
-  it('the start and the shutdown also equal those of the last release in a minified bundle', () =>
-    compare('bundle', 'a hybrid application'));
+  it('they also keep it in a minified bundle', () => check('bundle', 'a hybrid application'));
 });
