@@ -1,0 +1,85 @@
+import { Module, type Type } from '@nestjs/common';
+import { NestFactory } from '@nestjs/core';
+import { Cron, ScheduleModule } from '@nestjs/schedule';
+import type { LockManager, WithLockDecoratorOptions } from '../../../lib/index.js';
+import type { Contents } from './formats.js';
+import { api, type Store } from './stores.js';
+
+const HOURLY = '0 * * * *';
+const AT_FOUR = '0 4 * * *';
+const AT_HALF_PAST_FOUR = '30 4 * * *';
+
+export interface Instance {
+  readonly locks: LockManager;
+  close(): Promise<void>;
+}
+
+/**
+ * The work of all jobs.
+ * @param call the class of the job, followed by the tenant in the loop
+ */
+export type Work = (call: string, scheduledAt: Date | undefined) => Promise<unknown>;
+
+/** Without providers, this is the process of an operator, which has no job and so migrates none. */
+export async function startInstance(store: Store, providers: Type[] = []): Promise<Instance> {
+  @Module({ imports: [api.DistributedLockModule.forRoot(store.options()), ScheduleModule.forRoot()], providers })
+  class AppModule {}
+  const app = await NestFactory.createApplicationContext(AppModule, { logger: false, abortOnError: false });
+  // Without them, the process may be a script, which catches up no runs.
+  app.enableShutdownHooks(['SIGTERM']);
+  return { locks: app.get(api.LockManager), close: () => app.close() };
+}
+
+/**
+ * Returns the jobs of the application. Each is named after what happens to it in a dump.
+ * @param nameOfHourly a deployment can rename a class
+ */
+export function createJobs(contents: Contents, work: Work, nameOfHourly = 'Hourly'): Type[] {
+  const catchUp: WithLockDecoratorOptions = contents.hasCatchUp ? { catchUp: '55m' } : {};
+
+  const loopOptions = { oncePerTick: true, ...(contents.hasRecords && catchUp) };
+  const scheduledTime: ParameterDecorator = api.ScheduledTime();
+
+  function job(name: string, schedule: string, options = catchUp, key = name.toLowerCase()): Type {
+    class Job {
+      @Cron(schedule, { timeZone: 'UTC' })
+      @api.WithLock(key, options)
+      async run(@scheduledTime time?: Date): Promise<void> {
+        await work(name, time);
+      }
+    }
+    return Object.defineProperty(Job, 'name', { value: name });
+  }
+
+  class Loop {
+    @Cron(AT_FOUR, { timeZone: 'UTC' })
+    async tick(): Promise<void> {
+      for (const tenant of ['a', 'b', 'c']) await this.run(tenant).catch(() => undefined);
+    }
+
+    @api.WithLock('tenant:{0}', loopOptions)
+    async run(tenant: string): Promise<void> {
+      await work(`Loop ${tenant}`, undefined);
+    }
+  }
+
+  class LongLoop {
+    @Cron(AT_FOUR, { timeZone: 'UTC' })
+    async tick(): Promise<void> {
+      for (let shard = 1; shard <= 6; shard++) await this.run(shard).catch(() => undefined);
+    }
+
+    @api.WithLock('shard:{0}', loopOptions)
+    async run(shard: number): Promise<void> {
+      await work(`LongLoop ${shard}`, undefined);
+    }
+  }
+
+  const jobs = [job(nameOfHourly, HOURLY, catchUp, 'hourly'), job('Failed', AT_FOUR), job('Lost', AT_FOUR)];
+  jobs.push(job('Missed', AT_HALF_PAST_FOUR), Loop);
+  if (contents.hasCatchUp) jobs.push(job('Resolved', AT_FOUR), job('Retried', AT_FOUR));
+  if (contents.hasRecords) {
+    jobs.push(job('Paused', AT_HALF_PAST_FOUR), job('GivenUp', HOURLY, { catchUp: { within: '55m', times: 'all' } }));
+  }
+  return contents.hasLongLoop ? [...jobs, LongLoop] : jobs;
+}

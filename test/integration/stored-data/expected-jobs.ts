@@ -1,0 +1,112 @@
+import type { JobStatus } from '../../../lib/index.js';
+import type { Contents } from './formats.js';
+
+/** The status of a job in few words. Lists are latest first, except for `givenUp` and `notDone`. */
+interface Summary {
+  readonly runs: readonly string[];
+  readonly missed?: readonly string[] | undefined;
+  readonly lastSuccess?: string | undefined;
+  readonly incomplete?: string | undefined;
+  readonly givenUp?: readonly string[] | undefined;
+  readonly notDone?: readonly string[] | undefined;
+  readonly retrying?: readonly string[] | undefined;
+  readonly resolved?: true | undefined;
+  readonly paused?: string | undefined;
+}
+
+type Summaries = Record<string, Summary>;
+
+export const timeOf = (date: Date): string => date.toISOString().slice(11, 16);
+
+const rangeOf = (first: Date, last = first): string => [...new Set([first, last].map(timeOf))].join('-');
+
+const words = (...parts: (string | undefined)[]): string => parts.filter(Boolean).join(' ');
+
+export function summarize(jobs: readonly JobStatus[], { hasOutcomes }: Contents): Summaries {
+  const summarizeJob = (job: JobStatus): Summary => ({
+    runs: job.runs.map(({ scheduledAt, key, result, error }) => words(timeOf(scheduledAt!), key, result, error)),
+    missed: job.missed.length > 0 ? job.missed.map((each) => words(timeOf(each.scheduledAt), each.result)) : undefined,
+    lastSuccess: job.lastSuccess && timeOf(job.lastSuccess),
+    incomplete: job.incomplete && words(timeOf(job.incomplete.scheduledAt), job.incomplete.result),
+    givenUp: job.givenUp?.map(({ scheduledAt, range, result }) => words(rangeOf(scheduledAt, range?.last), result)),
+    notDone: hasOutcomes ? job.notDone?.map((each) => words(rangeOf(each.first, each.last), each.result)) : undefined,
+    retrying: job.retrying?.map(({ first, last }) => rangeOf(first, last)),
+    resolved: job.resolved,
+    paused: job.paused && words(job.paused.by, timeOf(job.paused.since)),
+  });
+  // Without undefined fields, a difference is easier to see.
+  return JSON.parse(JSON.stringify(Object.fromEntries(jobs.map((job) => [job.name, summarizeJob(job)]))));
+}
+
+const FAILED = '04:00 failed RangeError';
+
+/** Returns what has happened to each job until 04:50, as the table in README.md tells it. */
+export function jobsOfDump(contents: Contents): Summaries {
+  const { hasCatchUp, hasLoop, hasLongLoop, hasRecords, hasLedger, hasOutcomes, hasRangeRetry } = contents;
+  const notDone = (...ranges: string[]): string[] | undefined => (hasOutcomes ? ranges : undefined);
+  const failed = { runs: [FAILED], incomplete: '04:00 failed', notDone: notDone('04:00 failed') };
+  const jobs: Summaries = {
+    'Hourly.run': {
+      runs: ['04:00 done', '01:00 done'],
+      missed: ['02:00 missed'],
+      lastSuccess: '04:00',
+      notDone: notDone('02:00-03:00 missed'),
+      retrying: hasRangeRetry ? ['02:00-03:00'] : undefined,
+    },
+    'Failed.run': failed,
+    'Lost.run': { runs: ['04:00 lost'], incomplete: '04:00 lost', notDone: notDone('04:00 lost') },
+    'Missed.run': { runs: [], missed: ['04:30 missed'], incomplete: '04:30 missed', notDone: notDone('04:30 missed') },
+    'Loop.run': { runs: ['04:00 done'], lastSuccess: '04:00' },
+  };
+  if (hasLoop) {
+    const runs = ['04:00 tenant:c done', '04:00 tenant:b failed RangeError', '04:00 tenant:a done'];
+    jobs['Loop.run'] = { ...failed, runs, lastSuccess: '04:00' };
+  }
+  if (hasLongLoop) {
+    jobs['LongLoop.run'] = { ...failed, runs: [6, 5, 4, 3, 2, 1].map((n) => `04:00 shard:${n} failed RangeError`) };
+  }
+  if (hasCatchUp) {
+    jobs['Resolved.run'] = { runs: [FAILED], resolved: true };
+    jobs['Retried.run'] = failed;
+  }
+  if (hasRecords) {
+    jobs['Paused.run'] = { runs: [], paused: 'operations 04:10' };
+    jobs['GivenUp.run'] = {
+      runs: ['04:00 done', '01:00 failed RangeError'],
+      missed: ['02:00 missed'],
+      lastSuccess: '04:00',
+      incomplete: '01:00 failed',
+      // Without a ledger, a record keeps only the run that it reports.
+      givenUp: hasLedger ? ['01:00 failed', '02:00-03:00 missed'] : ['01:00 failed'],
+      notDone: notDone('01:00 failed', '02:00-03:00 missed'),
+    };
+  }
+  return jobs;
+}
+
+/** Returns the runs that an instance has to start at 04:50, in alphabetical order. */
+export function owedRuns({ hasCatchUp, hasRangeRetry }: Contents): string[] {
+  return [
+    ...(hasCatchUp ? ['Lost 04:00', 'Missed 04:30', 'Retried 04:00'] : []),
+    ...(hasRangeRetry ? ['Hourly 02:00', 'Hourly 03:00'] : []),
+  ].sort();
+}
+
+/** Without records, the history is stored by name, so that instance renames a class to show that it finds the job. */
+export const newNameOfHourly = ({ hasRecords }: Contents): string => (hasRecords ? 'Hourly' : 'Renamed');
+
+/** Returns the jobs after these runs. */
+export function jobsAfterMigration(contents: Contents): Summaries {
+  const { 'Hourly.run': hourly, ...jobs } = jobsOfDump(contents);
+  jobs[`${newNameOfHourly(contents)}.run`] = hourly!;
+  if (contents.hasCatchUp) {
+    jobs['Lost.run'] = { runs: ['04:00 done', '04:00 lost'], lastSuccess: '04:50' };
+    jobs['Missed.run'] = { runs: ['04:30 done'], lastSuccess: '04:50' };
+    jobs['Retried.run'] = { runs: ['04:00 done', FAILED], lastSuccess: '04:50' };
+  }
+  if (contents.hasRangeRetry) {
+    // The run for an earlier time doesn't count as the last success.
+    jobs['Hourly.run'] = { runs: ['03:00 done', '02:00 done', ...hourly!.runs], lastSuccess: '04:00' };
+  }
+  return jobs;
+}

@@ -1,0 +1,44 @@
+/** The stored formats, oldest first. README.md says what is new in each. A new format goes to the end. */
+export const FORMATS = [
+  'unversioned',
+  'protocol-1',
+  'job-ids',
+  'job-records',
+  'archive',
+  'outcome-marks',
+  'registered-servers',
+  'ledger',
+  'known-since',
+  'outcomes',
+  'range-retries',
+] as const;
+
+export type Format = (typeof FORMATS)[number];
+
+export const STORE_NAMES = ['redis', 'postgres', 'fallback', 'etcd', 'zookeeper', 'kubernetes'] as const;
+
+export type StoreName = (typeof STORE_NAMES)[number];
+
+/** Returns what the dump of a format has for a store. */
+export function contentsOf(format: Format, store: StoreName) {
+  const since = (first: Format): boolean => FORMATS.indexOf(format) >= FORMATS.indexOf(first);
+  return {
+    exists: since('protocol-1') || ['redis', 'postgres', 'fallback'].includes(store),
+    /** Completion markers and the history of jobs. */
+    hasJobs: since(store === 'kubernetes' ? 'job-ids' : 'protocol-1'),
+    hasTicket: since('protocol-1') && (store === 'redis' || store === 'etcd'),
+    /** The option `catchUp`, and the decisions of `retryJob()` and `resolveJob()`. */
+    hasCatchUp: since('job-ids'),
+    /** Before, `oncePerTick` applied only to the first call of a tick. */
+    hasLoop: since('job-ids'),
+    /** A pause, `times: 'all'`, and `catchUp` for a loop. */
+    hasRecords: since('job-records'),
+    /** The last format without outcome marks. Its record names only five failed calls of a loop. */
+    hasLongLoop: format === 'archive',
+    hasLedger: since('ledger'),
+    hasOutcomes: since('outcomes'),
+    hasRangeRetry: since('range-retries'),
+  };
+}
+
+export type Contents = ReturnType<typeof contentsOf>;

@@ -1,0 +1,161 @@
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import type { LockManager } from '../../../lib/index.js';
+import { eventually } from '../../support/eventually.js';
+import { START_LIMIT_MS } from '../../support/servers/kubernetes-server.js';
+import { createJobs, startInstance } from './application.js';
+import { at, restoreClock, setClock } from './clock.js';
+import { readDump } from './dump-file.js';
+import { jobsAfterMigration, jobsOfDump, newNameOfHourly, owedRuns, summarize, timeOf } from './expected-jobs.js';
+import { contentsOf, FORMATS, STORE_NAMES, type Contents, type StoreName } from './formats.js';
+import { api, startStore, type Store } from './stores.js';
+
+const STALE = { code: 'STALE_TOKEN' };
+const stores = new Map<StoreName, Store>();
+
+// An instance for each store listens to the process.
+process.setMaxListeners(0);
+
+beforeAll(async () => {
+  await Promise.all(STORE_NAMES.map(async (name) => stores.set(name, await startStore(name))));
+}, START_LIMIT_MS);
+
+afterAll(async () => {
+  restoreClock();
+  await Promise.all([...stores.values()].map((store) => store.stop()));
+});
+
+/** Uses the store in a process that has no job. */
+async function asOperator(store: Store, use: (locks: LockManager) => Promise<void>): Promise<void> {
+  const instance = await startInstance(store);
+  await use(instance.locks).finally(() => instance.close());
+}
+
+/** Runs an instance that has the jobs until `check` passes for an operator, and returns the runs that it has started. */
+async function runJobs(store: Store, contents: Contents, check: (locks: LockManager) => Promise<void>) {
+  const runs: string[] = [];
+  const work = async (call: string, time?: Date): Promise<unknown> =>
+    runs.push(time ? `${call} ${timeOf(time)}` : call);
+  const instance = await startInstance(store, createJobs(contents, work, newNameOfHourly(contents)));
+  const patience = { timeoutMs: 30_000, everyMs: 200 };
+  await asOperator(store, (locks) => eventually(() => check(locks), patience)).finally(() => instance.close());
+  return runs.sort();
+}
+
+async function expectRisingToken(locks: LockManager, lastToken: number): Promise<void> {
+  expect(await locks.withLock('account', async (lock) => lock.fencingToken)).toBeGreaterThan(lastToken);
+  // A token is a time in µs, so the clock alone would have given a lower one.
+  expect(Date.now() * 1000).toBeLessThan(lastToken);
+}
+
+async function expectGuardedWrites({ redis, pool }: Store): Promise<void> {
+  if (redis) {
+    await expect(api.fencedSet(redis, 'price', { value: 'stale', token: 19 })).rejects.toMatchObject(STALE);
+    expect(await api.fencedGet(redis, 'price', { token: 20 })).toBe('9.90');
+  }
+  if (pool) {
+    const write = (token: number) => api.fencedTransaction(pool, { resource: 'account', token }, async () => 'written');
+    await expect(write(19)).rejects.toMatchObject(STALE);
+    expect(await write(20)).toBe('written');
+  }
+}
+
+async function expectTicket(locks: LockManager, ticket: string): Promise<void> {
+  expect(await locks.tryAcquire('export')).toBeNull();
+  await using lock = await locks.resume(ticket);
+  expect(lock.key).toBe('export');
+  await expect(locks.resume(ticket)).rejects.toThrow(api.LockTicketError);
+}
+
+async function expectMarkers(locks: LockManager, { hasLoop }: Contents): Promise<void> {
+  const run = (keys: string | string[], once: string) =>
+    locks.withLock(keys, { once, rememberFor: '1d' }, async () => 'ran');
+  expect([await run('import', 'january'), await run(['from', 'to'], 'payment')]).toEqual([undefined, undefined]);
+  const atFour = (job: string): string => `${job}.run at ${at('04:00').toISOString()}`;
+  const markers = [
+    ['import', 'january', true],
+    ['import', 'february', false],
+    ['hourly', atFour('Hourly'), true],
+    ['tenant:a', atFour('Loop'), true],
+    ['tenant:c', atFour('Loop'), hasLoop],
+  ] as const;
+  for (const [key, work, isDone] of markers)
+    expect([key, work, await locks.isDone(key, work)]).toEqual([key, work, isDone]);
+}
+
+async function expectJobs(locks: LockManager, contents: Contents, expected: object): Promise<void> {
+  const jobs = await locks.jobs();
+  expect(summarize(jobs, contents)).toEqual(expected);
+  // A format without outcomes may have forgotten times that are not done, but no completed one may count as such.
+  for (const { name, runs, notDone = [] } of jobs) {
+    const completed = runs.filter(({ result, key }) => result === 'done' && !key).map((run) => run.scheduledAt!);
+    const wrong = notDone.filter(({ first, last }) => completed.some((time) => time >= first && time <= last));
+    expect([name, wrong]).toEqual([name, []]);
+  }
+}
+
+/** A retry repeats the calls that have failed, and no others. */
+async function expectRetries(store: Store, contents: Contents): Promise<void> {
+  const repeated = {
+    'Failed.run': ['Failed 04:00'],
+    ...(contents.hasRecords && { 'Loop.run': ['Loop b'] }),
+    ...(contents.hasLongLoop && { 'LongLoop.run': [1, 2, 3, 4, 5].map((shard) => `LongLoop ${shard}`) }),
+  };
+  await asOperator(store, async (locks) => {
+    for (const name of Object.keys(repeated)) expect(await locks.retryJob(name)).toBe(true);
+  });
+  const started = await runJobs(store, contents, async (locks) => {
+    const jobs = await locks.jobs();
+    for (const name of Object.keys(repeated)) {
+      const { runs, incomplete } = jobs.find((job) => job.name === name)!;
+      expect([name, runs[0]!.result]).toEqual([name, 'done']);
+      // Nothing names the sixth failed call, so a person has to resolve it.
+      if (name === 'LongLoop.run') expect(incomplete).toMatchObject({ result: 'failed', resolveOnly: true });
+      else expect(incomplete).toBeUndefined();
+    }
+  });
+  expect(started).toEqual(Object.values(repeated).flat().sort());
+}
+
+describe.each(FORMATS)('A dump of the format %s', (format) => {
+  const names = STORE_NAMES.filter((name) => contentsOf(format, name).exists);
+
+  describe('with clocks that were set back by a minute', () => {
+    beforeAll(() => setClock(at('04:09')));
+
+    it.concurrent.each(names)('keeps its fences and its ticket on %s', async (name) => {
+      const [store, dump] = [stores.get(name)!, readDump(format, name)];
+      await store.load(dump.entries);
+      await expectGuardedWrites(store);
+      await asOperator(store, async (locks) => {
+        await expectRisingToken(locks, dump.token);
+        if (contentsOf(format, name).hasTicket) await expectTicket(locks, dump.ticket!);
+      });
+    });
+  });
+
+  describe('40 minutes after its last write', () => {
+    beforeAll(() => setClock(at('04:50')));
+
+    it.concurrent.each(names)('is whole before and after the migration on %s', async (name) => {
+      const [store, dump, contents] = [stores.get(name)!, readDump(format, name), contentsOf(format, name)];
+      const expectData = async (locks: LockManager, jobs: object): Promise<void> => {
+        expect(await locks.tryAcquire('digest')).toBeNull();
+        if (!contents.hasJobs) return;
+        await expectMarkers(locks, contents);
+        await expectJobs(locks, contents, jobs);
+      };
+      await store.load(dump.entries);
+      await asOperator(store, (locks) => expectData(locks, jobsOfDump(contents)));
+      if (!contents.hasJobs) return;
+
+      const migrated = jobsAfterMigration(contents);
+      const started = await runJobs(store, contents, (locks) => expectJobs(locks, contents, migrated));
+      expect(started).toEqual(owedRuns(contents));
+      await asOperator(store, async (locks) => {
+        await expectData(locks, migrated);
+        if (contents.hasTicket) await expectTicket(locks, dump.ticket!);
+      });
+      await expectRetries(store, contents);
+    });
+  });
+});
