@@ -101,7 +101,8 @@ function timersOf(functions: () => Pick<typeof real, 'setTimeout' | 'clearTimeou
     // A test can skip its own pauses with a spy that calls back at once. A lock would then be renewed without end.
     if (state === 'skipped') return realRuntime.timers.start(callback, delayMs, keepAlive);
     state = 'started';
-    if (!keepAlive) timer.unref();
+    // A spy of a test can return anything.
+    if (!keepAlive) timer?.unref?.();
     return () => clearTimeout(timer);
   };
   const startLong: typeof start = (callback, delayMs, keepAlive) => {

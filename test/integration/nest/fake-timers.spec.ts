@@ -96,13 +96,17 @@ describe('under fake timers that the test does not advance', () => {
   });
 });
 
-it('An application and its locks work beside a spy on setTimeout that calls back at once', async () => {
-  const spy = jest.spyOn(globalThis, 'setTimeout').mockImplementation(((callback: () => void) => callback()) as never);
+it.each([
+  ['calls back at once', (callback: () => void) => callback()],
+  ['returns 0', () => 0],
+  ['returns nothing', () => undefined],
+])('An application and its locks work beside a spy on setTimeout that %s', async (kind, replacement) => {
+  const spy = jest.spyOn(globalThis, 'setTimeout').mockImplementation(replacement as never);
   try {
     const imports = [LockingTestingModule.forRoot()];
     const app = await Test.createTestingModule({ imports, providers: [BillingService] }).compile();
     await app.init();
-    await app.get(BillingService).stuck();
+    await app.get(BillingService)[kind === 'calls back at once' ? 'stuck' : 'bill']();
     expect(await withLocks(new BillingService()).bill()).toBe('billed');
     await app.get(TestLocks).expectFree('job:stuck');
     await app.close();
