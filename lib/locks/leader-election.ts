@@ -30,8 +30,7 @@ export interface LeaderElectionOptions {
 export interface OnLeadershipAcquired {
   /**
    * Starts the work of the leader. The returned promise can take as long as the leadership. If it rejects, the instance
-   * steps down, so that another one can become the leader. If it resolves, the instance stays the leader. The
-   * leadership can end during any `await`, so check the signal before you start a timer or a consumer.
+   * steps down, so that another one can become the leader. If it resolves, the instance stays the leader.
    * @param lock The lock of the leader. Its `signal` aborts when the leadership ends, and `release()` steps down.
    */
   onLeadershipAcquired(lock: Lock): unknown;
@@ -40,9 +39,10 @@ export interface OnLeadershipAcquired {
 /** What an instance does when it is no longer the leader. */
 export interface OnLeadershipLost {
   /**
-   * Called once for each call of `onLeadershipAcquired`, also if that has failed or still runs. If the instance steps
-   * down, for example at its shutdown, the next leader starts only when the returned promise has settled. After one
-   * ttl, or in a shutdown after its timeout, the lock is not renewed any more.
+   * Called when the leadership ends, also if `onLeadershipAcquired` has failed. If that method still runs, this one is
+   * called again after it, to stop what it has started meanwhile. If the instance steps down, for example at its
+   * shutdown, the next leader starts only when the returned promise has settled. After one ttl, or in a shutdown after
+   * its timeout, the lock is not renewed any more.
    * @param lock The lock of the leader. Its `loss` is undefined if the instance steps down.
    */
   onLeadershipLost(lock: Lock): unknown;
@@ -173,10 +173,25 @@ export class LeaderElector implements Election {
   async #lead(lock: LeaderLock, startedAt: number): Promise<'ended' | 'failed'> {
     const { runtime, log, shutdown } = this.#context;
     const { signal } = lock;
-    const call = async (name: keyof LeaderCallbacks): Promise<unknown> => this.#callbacks[name]?.(lock);
     let outcome: 'ended' | 'failed' = 'ended';
     log.info(`This instance is now the leader for ${quote(lock.key)} (token ${lock.fencingToken}).`);
-    const leading = call('onLeadershipAcquired').catch((error: unknown) => {
+    let isWorking = true;
+    const work = async (): Promise<void> => {
+      try {
+        const result = this.#callbacks.onLeadershipAcquired(lock) as Partial<PromiseLike<unknown>> | undefined;
+        if (typeof result?.then === 'function') await (result as PromiseLike<unknown>);
+      } finally {
+        isWorking = false;
+      }
+    };
+    const stopWork = async (): Promise<void> => {
+      try {
+        await this.#callbacks.onLeadershipLost?.(lock);
+      } catch (error) {
+        log.warn(describeFailure('onLeadershipLost', error));
+      }
+    };
+    const leading = work().catch((error: unknown) => {
       if (lock.isInterruption(error)) {
         if (!lock.isAbortOrLoss(error)) log.warn(describeLateError(lock, error));
         return;
@@ -195,12 +210,14 @@ export class LeaderElector implements Election {
       log.warn(describeUnfinishedWork(lock, running));
       lock.outer.abort('max-hold');
     }, this.#settings.ttlMs);
-    await call('onLeadershipLost').catch((error: unknown) => {
-      log.warn(describeFailure('onLeadershipLost', error));
-    });
+    const endsLate = isWorking;
+    await stopWork();
     running = 'onLeadershipAcquired';
     // Otherwise, the work of two leaders could overlap.
     await leading;
+    running = 'onLeadershipLost';
+    // The work may have started a consumer since the first call.
+    if (endsLate) await stopWork();
     stopTimer();
     return outcome;
   }

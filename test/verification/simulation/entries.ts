@@ -6,7 +6,7 @@
  * - A confirmed `minHold` counts as a lease in the campaigns `tokens` and `failover`.
  * - A key has at most as many holders as slots, also while instances use different numbers.
  * - An exclusive holder has no other holder beside it.
- * - `onLeadershipLost` runs once for each leadership, and has ended before the next leader starts, unless the lock was lost.
+ * - `onLeadershipLost` runs for each leadership, and has ended before the next leader starts, unless the lock was lost.
  * - A lease never becomes valid again after another attempt got the key.
  * - Tokens rise, whatever the clocks show. Only after data loss do they depend on wall clocks.
  * - The signal aborts at the end of the lease, or a few ms later. After a suspension or a change of the wall clock, it
