@@ -23,8 +23,10 @@ type Hook = keyof typeof HOOKS;
 export interface Phase {
   before(signal: string | undefined): unknown;
   after?(signal: string | undefined): unknown;
+  /** Runs the whole phase, and can give it an async context. */
+  around?<T>(runPhase: () => T): T;
   /** Called in place of `after` if the hook fails. Nest then calls no further hook. */
-  failed?(): unknown;
+  failed?(error: unknown): unknown;
 }
 
 /** A property of the modules, because an `instrument` can replace the injected container by a proxy. */
@@ -70,7 +72,12 @@ export class HookPhases {
     return this.loggedEffects.has(UNORDERED_START);
   }
 
-  async run<T>(hook: Hook, callHooks: () => Promise<T>, signal: string | undefined): Promise<T> {
+  run<T>(hook: Hook, callHooks: () => Promise<T>, signal: string | undefined): Promise<T> {
+    const runPhase = (): Promise<T> => this.runPhase(hook, callHooks, signal);
+    return this.phases[hook].around?.(runPhase) ?? runPhase();
+  }
+
+  private async runPhase<T>(hook: Hook, callHooks: () => Promise<T>, signal: string | undefined): Promise<T> {
     await this.phases[hook].before(signal);
     this.open.push(hook);
     const result = await callHooks()
@@ -106,7 +113,7 @@ export class HookPhases {
   }
 
   private async fail(hook: Hook, error: unknown): Promise<never> {
-    await this.phases[hook].failed?.();
+    await this.phases[hook].failed?.(error);
     throw error;
   }
 

@@ -1,11 +1,38 @@
-import { instancesOf, type NestModule } from './container.js';
+import { instancesOf, providedValues, type NestModule } from './container.js';
 
 /** `@Processor` of `@nestjs/bullmq` stores its options under this key. The package is optional, so it isn't imported. */
 export const PROCESSOR_METADATA = 'bullmq:processor_metadata';
 
-interface WorkerHost {
-  /** Throws if the worker has not been created. */
-  readonly worker: { pause(withoutWaiting: boolean): Promise<void>; close(): Promise<void> };
+/** A worker of BullMQ, or a queue of Bull that processes jobs. */
+export interface QueueWorker {
+  readonly kind: 'bullmq' | 'bull';
+  /** The processor of BullMQ, or the queue of Bull. */
+  readonly owner: object;
+  isFetching(): boolean;
+  /** Stops fetching jobs, and resolves when the running ones have ended. */
+  pause(): Promise<unknown>;
+  /** Has no effect on a worker that is closing, or that the application has paused too. */
+  resume(): void;
+  close(): Promise<unknown>;
+}
+
+interface BullMqWorker {
+  readonly closing?: Promise<void>;
+  isRunning(): boolean;
+  isPaused(): boolean;
+  pause: (withoutWaiting?: boolean) => Promise<void>;
+  resume(): unknown;
+  close(): Promise<void>;
+}
+
+interface BullQueue {
+  readonly closing?: Promise<void>;
+  /** What each slot does: it runs a job, or waits up to `drainDelay` for one. */
+  readonly processing: Record<string, Promise<unknown>>;
+  paused?: Promise<void> | null;
+  resumeLocal?: () => void;
+  pause: (isLocal?: boolean, withoutWaiting?: boolean) => Promise<void>;
+  close(): Promise<void>;
 }
 
 export function isQueueProcessor(instance: object): boolean {
@@ -13,12 +40,82 @@ export function isQueueProcessor(instance: object): boolean {
   return typeof type === 'function' && Reflect.hasMetadata(PROCESSOR_METADATA, type);
 }
 
-/** Stops fetching jobs, and resolves when the running ones have ended. Nest can close the worker a second time. */
-export async function closeQueueWorker(processor: object): Promise<void> {
-  const { worker } = processor as WorkerHost;
-  // A closed worker that is not paused connects again if a hook of the application pauses it.
-  await worker.pause(true);
-  await worker.close();
+export function findQueueWorkers(modules: Iterable<NestModule>): QueueWorker[] {
+  const all = [...modules];
+  const bullQueues = providedValues(all.filter(isBullModule)).filter(isBullQueue);
+  return [...instancesOf(all).filter(isQueueProcessor).flatMap(toBullMqWorker), ...bullQueues.map(toBullWorker)];
+}
+
+function toBullMqWorker(owner: object): QueueWorker[] {
+  const worker = workerOf(owner);
+  // A test can replace the worker by a mock.
+  if (typeof worker?.isRunning !== 'function') return [];
+  const pause = worker.pause.bind(worker);
+  let isPausedByApplication = false;
+  const adapter: QueueWorker = {
+    kind: 'bullmq',
+    owner,
+    isFetching: () => worker.isRunning() && !worker.isPaused() && !worker.closing,
+    pause() {
+      const jobsEnded = pause();
+      // BullMQ ignores a second pause, but a hook relies on it to wait for the running jobs.
+      worker.pause = async (withoutWaiting) => {
+        isPausedByApplication = true;
+        await Promise.all([pause(withoutWaiting), withoutWaiting ? undefined : jobsEnded]);
+      };
+      return jobsEnded;
+    },
+    resume() {
+      if (!worker.closing && !isPausedByApplication) void worker.resume();
+    },
+    close: () => worker.close(),
+  };
+  return [adapter];
+}
+
+function workerOf(processor: object): BullMqWorker | undefined {
+  try {
+    return (processor as { readonly worker?: BullMqWorker }).worker;
+  } catch {
+    // The getter throws until the worker is created.
+    return undefined;
+  }
+}
+
+/** Sets the fields of a local pause. `pause(true)` also reconnects, which fails if a hook or `close()` does so too. */
+function toBullWorker(queue: BullQueue): QueueWorker {
+  const pause = queue.pause.bind(queue);
+  let isPausedByApplication = false;
+  return {
+    kind: 'bull',
+    owner: queue,
+    isFetching: () => Object.keys(queue.processing).length > 0 && !queue.paused && !queue.closing,
+    pause() {
+      queue.paused = new Promise((resolve) => {
+        queue.resumeLocal = () => {
+          queue.paused = null;
+          resolve();
+        };
+      });
+      queue.pause = (...args) => {
+        isPausedByApplication = true;
+        return pause(...args);
+      };
+      return Promise.all(Object.values(queue.processing));
+    },
+    resume() {
+      if (!queue.closing && !isPausedByApplication) queue.resumeLocal?.();
+    },
+    close: () => queue.close(),
+  };
+}
+
+function isBullModule(module: NestModule): boolean {
+  return 'registerQueue' in module.metatype && !isBullMqModule(module);
+}
+
+function isBullQueue(value: unknown): value is BullQueue {
+  return typeof value === 'object' && value !== null && 'whenCurrentJobsFinished' in value && 'processing' in value;
 }
 
 type Processor = (...args: unknown[]) => unknown;

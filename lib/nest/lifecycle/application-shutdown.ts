@@ -1,26 +1,29 @@
 import type { HttpAdapterHost, ModulesContainer } from '@nestjs/core';
-import type { Server } from 'node:http';
-import { waitAtMost } from '../../common/promises.js';
+import type { Server, ServerResponse } from 'node:http';
+import { pause, waitAtMost } from '../../common/promises.js';
 import { systemRuntime } from '../../common/runtime.js';
 import { currentTick } from '../../jobs/job.js';
+import { findScope } from '../../locks/holding/lock-scope.js';
 import type { Shutdown } from '../../locks/shutdown/shutdown.js';
+import type { AwaitedWork } from '../../locks/shutdown/task-group.js';
 import { OpenRequests } from '../http/open-requests.js';
 import { findQueueJob } from '../calls/queue-jobs.js';
-import { watchExit } from './exit-warning.js';
-import { instancesOf } from '../internals/container.js';
 import { onMicroservice } from '../internals/microservices.js';
-import { closeQueueWorker, isQueueProcessor } from '../internals/queue-workers.js';
 import { isStartedInWatchMode } from '../internals/watch-mode.js';
 import { LateRefusals } from './late-refusals.js';
-import { hasRouteWithOnce, lockedMethodsOf } from '../lock-explorer.js';
+import { hasRouteWithOnce } from '../lock-explorer.js';
 import { createLogger } from '../logger.js';
 import { currentDelivery } from '../messages/delivery.js';
 import { MessageServer } from '../messages/message-server.js';
+import { QueuePauses } from './queue-pauses.js';
+import { signalListener, type LockedWork } from './signal-listener.js';
+import { UnhandledRefusals } from './unhandled-refusals.js';
 
 const logger = createLogger('DistributedLockModule');
 
 /** `docker stop` kills a process after 10 s, and the hooks of the application need a part of that time. */
 export const DEFAULT_TIMEOUT_MS = 7000;
+const ANSWER_POLL_MS = 10;
 
 /**
  * Runs the steps of `Shutdown` for all lock managers of an application, around the hooks of all other modules:
@@ -28,24 +31,33 @@ export const DEFAULT_TIMEOUT_MS = 7000;
  * 1. before the first `onModuleDestroy`, where many database clients close
  * 2. before the first `onApplicationShutdown`, where Nest's database modules close
  * 3. after the last `onApplicationShutdown`, when no consumer delivers work any more
+ *
+ * After a signal that nobody else listens for, `finish` runs the same steps without any hook.
  */
-export class ApplicationShutdown {
+export class ApplicationShutdown implements LockedWork {
+  readonly unhandledRefusals: UnhandledRefusals;
+  private readonly queues: QueuePauses;
   private readonly timeouts = new Map<Shutdown, number>();
   /** How long the first step may delay the hooks. A `shutdownTimeout` instead gives each call its own time. */
   private longestDelayMs: number | undefined = DEFAULT_TIMEOUT_MS;
   private readonly isInWatchMode = isStartedInWatchMode();
   private readonly requests = new OpenRequests();
   private readonly messageServers: MessageServer[] = [];
-  private readonly exitWatches: (() => void)[] = [];
   private readonly startup = { isRunning: false };
   private readonly lateRefusals = new LateRefusals();
   private begun: Promise<void> | undefined;
+  private needsSignalListener = true;
+  /** Defined once `finish` has begun: the requests and jobs that have used a lock. */
+  private finishing: Set<AwaitedWork> | undefined;
 
   constructor(
     private readonly modules: ModulesContainer,
     private readonly http: HttpAdapterHost,
   ) {
+    this.unhandledRefusals = new UnhandledRefusals(http);
+    this.queues = new QueuePauses(modules);
     onMicroservice(modules, (microservice, server) => {
+      this.unhandledRefusals.watchMicroservice(server);
       this.messageServers.push(new MessageServer(server, () => this.longestTimeoutMs));
       const close = microservice.close.bind(microservice);
       // A microservice closes its server before the first hook.
@@ -58,18 +70,25 @@ export class ApplicationShutdown {
     this.timeouts.set(shutdown, Math.min(timeoutMs ?? DEFAULT_TIMEOUT_MS, this.timeouts.get(shutdown) ?? Infinity));
     if (timeoutMs !== undefined) this.longestDelayMs = undefined;
     const { requests, startup } = this;
+    const interruptsRequests = timeoutMs !== undefined || shutdown.host?.interruptsRequests === true;
+    const isFinishing = (): boolean => this.finishing !== undefined;
     shutdown.attach({
       get isStartingUp() {
         return startup.isRunning;
       },
-      // The option promises that the signal of each call aborts.
-      interruptsRequests: timeoutMs !== undefined || shutdown.host?.interruptsRequests === true,
-      callStarted() {
+      // The option promises that the signal of each call aborts. Without its hooks, Nest waits for no request.
+      get interruptsRequests() {
+        return interruptsRequests || isFinishing();
+      },
+      callStarted: () => {
+        if (this.needsSignalListener) this.listenForSignals();
         requests.useContext();
         currentDelivery()?.usesLock();
+        const awaited = this.finishing && shutdown.host?.findAwaitedWork();
+        if (awaited) this.finishing?.add(awaited);
       },
       isScheduled: () => currentTick.getStore() !== undefined,
-      isCallerTooLate: () => currentDelivery()?.isTooLate ?? false,
+      isCallerTooLate: () => currentDelivery()?.isTooLate ?? (isFinishing() && !isRunningWork(shutdown)),
       findAwaitedWork: () => currentTick.getStore()?.tick.awaited ?? findQueueJob() ?? requests.find(),
       waitEnded: (key) => this.lateRefusals.waitEnded(key),
       delayRefusal: (key) => this.lateRefusals.delay(key),
@@ -77,8 +96,15 @@ export class ApplicationShutdown {
   }
 
   /** Call this when the application is initialized. One that a test only compiles needs no watch. */
-  watchExit(): void {
-    for (const shutdown of this.timeouts.keys()) this.exitWatches.push(watchExit(shutdown));
+  watchProcess(): void {
+    signalListener.add(this);
+    this.unhandledRefusals.applicationStarts();
+  }
+
+  private listenForSignals(): void {
+    this.needsSignalListener = false;
+    signalListener.add(this);
+    signalListener.listen();
   }
 
   /** Call this when the HTTP server exists, before it listens. */
@@ -110,22 +136,46 @@ export class ApplicationShutdown {
     // The next process needs the port already.
     if (hasTasks && this.isInWatchMode) this.server?.close();
     const ended = Promise.all([...this.timeouts].map(([shutdown, timeoutMs]) => shutdown.begin(timeoutMs)));
-    const allEnded = Promise.all([ended, this.closeQueueWorkers(hasTasks), this.stopMessages(ended)]);
+    const allEnded = Promise.all([ended, this.pauseQueues(hasTasks, ended), this.stopMessages(ended)]);
     await (this.longestDelayMs === undefined ? allEnded : waitAtMost(systemRuntime, this.longestDelayMs, allEnded));
   }
 
   async drain(): Promise<void> {
-    const workers = this.hasTasks ? this.closeQueueWorkers(true) : undefined;
-    await Promise.all([workers, ...[...this.timeouts.keys()].map((shutdown) => shutdown.drain())]);
+    const drained = Promise.all([...this.timeouts.keys()].map((shutdown) => shutdown.drain()));
+    if (this.hasTasks) {
+      this.queues.pause(true, drained);
+      await this.waitForJobs(this.queues.waitForJobs());
+    }
+    await drained;
   }
 
   /** @param signal the signal that has started the shutdown, after which Nest ends the process */
   async close(signal: string | undefined): Promise<void> {
+    this.needsSignalListener = false;
+    this.queues.end();
     const closed = Promise.all([...this.timeouts].map(([shutdown, timeoutMs]) => shutdown.close(timeoutMs)));
     if (signal !== undefined) this.lateRefusals.startDelaying([...this.timeouts.keys()], closed);
     await closed;
     this.lateRefusals.logCalls();
-    for (const endWatch of this.exitWatches.splice(0)) endWatch();
+    signalListener.delete(this, signal);
+    await this.unhandledRefusals.applicationClosed();
+  }
+
+  /** Ends the locked work within one timeout. New work goes elsewhere, as it would if the process had ended. */
+  finish(): Promise<void> {
+    const shutdowns = [...this.timeouts.keys()];
+    const awaited = (this.finishing = new Set(shutdowns.flatMap(({ awaitedWork }) => awaitedWork)));
+    for (const [shutdown, timeoutMs] of this.timeouts) shutdown.endWithin(timeoutMs);
+    if (this.server?.listening) refuseRequests(this.server);
+    const runSteps = async (): Promise<void> => {
+      await this.begin();
+      await this.drain();
+      await Promise.all([this.queues.closeWorkers(), waitForAnswers(awaited)]);
+      await this.close(undefined);
+    };
+    const finished = waitAtMost(systemRuntime, this.longestTimeoutMs, runSteps());
+    this.lateRefusals.startDelaying(shutdowns, finished);
+    return finished;
   }
 
   get longestTimeoutMs(): number {
@@ -140,15 +190,20 @@ export class ApplicationShutdown {
     return this.http.httpAdapter?.getHttpServer() as Server | undefined;
   }
 
-  /**
-   * `@nestjs/bullmq` closes its workers in a shutdown hook, and which one depends on its version. While the shutdown waits
-   * before that hook, they would keep fetching jobs, which then lose their database.
-   */
-  private async closeQueueWorkers(isDelayed: boolean): Promise<void> {
-    const processors = instancesOf(this.modules.values()).filter(isQueueProcessor);
-    const closed = processors.filter((each) => isDelayed || lockedMethodsOf(each).length > 0).map(closeQueueWorker);
-    if (closed.length === 0) return;
-    await waitAtMost(systemRuntime, this.longestTimeoutMs, Promise.allSettled(closed));
+  private async pauseQueues(isDelayed: boolean, workEnded: Promise<unknown>): Promise<void> {
+    this.queues.pause(isDelayed);
+    const pauseAgain = async (): Promise<void> => {
+      await workEnded;
+      // A worker may have continued meanwhile, and its jobs should end before a hook closes their database.
+      this.queues.pause(isDelayed);
+      await this.queues.waitForJobs();
+    };
+    if (!this.queues.isEmpty) await this.waitForJobs(pauseAgain());
+  }
+
+  private async waitForJobs(jobsEnded: Promise<unknown>): Promise<void> {
+    if (this.queues.isEmpty) return;
+    await waitAtMost(systemRuntime, this.longestTimeoutMs, jobsEnded);
     // A job that arrived in the last moment may have started further work, such as an event handler.
     await this.waitForPresentTasks();
   }
@@ -161,4 +216,23 @@ export class ApplicationShutdown {
   private waitForPresentTasks(): Promise<unknown> {
     return Promise.all([...this.timeouts.keys()].map((shutdown) => shutdown.waitForPresentTasks()));
   }
+}
+
+/** Whether the code belongs to work that has begun, and whose source `finish` stops. A polling loop would never end. */
+function isRunningWork({ host, hasUnknownHolder }: Shutdown): boolean {
+  return hasUnknownHolder || host?.isScheduled() || Boolean(host?.findAwaitedWork() ?? findScope(() => true));
+}
+
+function refuseRequests(server: Server): void {
+  server.close();
+  // A connection that is busy stays open, and its client can send further requests.
+  server.removeAllListeners('request').on('request', (_request, response: ServerResponse) => {
+    response.shouldKeepAlive = false;
+    response.writeHead(503).end();
+  });
+}
+
+/** A request sends its answer after it has released its lock. */
+async function waitForAnswers(awaited: ReadonlySet<AwaitedWork>): Promise<void> {
+  while ([...awaited].some((work) => work.isOpen())) await pause(systemRuntime, ANSWER_POLL_MS);
 }

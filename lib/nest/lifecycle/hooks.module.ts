@@ -5,7 +5,7 @@ import { toEventStreamError, toGraphQLError } from '../errors/application-filter
 import { patchEventStreams } from '../internals/event-streams.js';
 import { mapResolverErrors } from '../internals/graphql-resolvers.js';
 import { HOOK_ORDER_CHECK } from '../internals/hook-order-check.js';
-import { HookPhases } from '../internals/hook-phases.js';
+import { HookPhases, type Phase } from '../internals/hook-phases.js';
 import { observeEmitters } from '../internals/listeners.js';
 import { wrapProcessors } from '../internals/queue-workers.js';
 import { SchedulerObserver } from '../internals/scheduler.js';
@@ -44,8 +44,14 @@ export class LockHooksModule {
     @Inject(StartupWarnings) warnings: StartupWarnings,
   ) {
     const closeCalls = new CloseCalls(shutdown);
+    const { unhandledRefusals } = shutdown;
+    const startup: Pick<Phase, 'around' | 'failed'> = {
+      around: (runPhase) => unhandledRefusals.runStartupHooks(runPhase),
+      failed: (error) => unhandledRefusals.startFailed(error),
+    };
     this.phases = new HookPhases(modules, {
       onModuleInit: {
+        ...startup,
         before: () => {
           scheduler.observe({ isLate: this.phases.isStartUnordered });
           readyModules.start(loader);
@@ -56,13 +62,15 @@ export class LockHooksModule {
           shutdown.setStartingUp(true);
           shutdown.watchRequests();
           wrapProcessors(modules.values(), runQueueJob);
-          shutdown.watchExit();
+          shutdown.watchProcess();
         },
       },
       onApplicationBootstrap: {
+        ...startup,
         before: () => scheduler.checkDiscovery(),
         after: () => {
           shutdown.setStartingUp(false);
+          unhandledRefusals.applicationStarted();
           warnings.applicationStarted();
           return elections.start();
         },

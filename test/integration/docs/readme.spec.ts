@@ -29,11 +29,6 @@ it('The README states the ratios of the benchmark report', () => {
   expect(snippets.text.match(/[\d.]+(?= times as long)/g)).toEqual(measured);
 });
 
-it('The setup in the README enables the shutdown hooks, without which the first start logs a warning', () => {
-  const setup = snippets.text.split(/^## /m).find((section) => section.startsWith('Set it up'));
-  expect(setup).toContain('app.enableShutdownHooks()');
-});
-
 it('The README shows the current table for the tokens', () => {
   expect(README_STEPS.tables).toContain(fencingSchemaSql());
 });

@@ -100,7 +100,7 @@ describe('After a restart during a long run, as in watch mode, the scheduled job
   }
 
   it.each<{ how: string; hasHooks: boolean; defaults: LockDefaults; seconds: number }>([
-    { how: 'without shutdown hooks', hasHooks: false, defaults: { ttl: '30s' }, seconds: 30 },
+    { how: 'after a kill', hasHooks: false, defaults: { ttl: '30s' }, seconds: 30 },
     { how: 'with a short ttl', hasHooks: false, defaults: { ttl: '5s' }, seconds: 5 },
     { how: 'with hooks, only until the old run has stopped', hasHooks: true, defaults: { ttl: '30s' }, seconds: 7 },
   ])('for about $seconds s $how', async ({ hasHooks, defaults, seconds }) => {

@@ -1,13 +1,6 @@
-import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { get } from 'node:http';
-import {
-  Controller,
-  Get,
-  Injectable,
-  Logger,
-  type INestApplication,
-  type INestApplicationContext,
-} from '@nestjs/common';
+import { Controller, Get, Injectable, type INestApplication } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import {
   DistributedLockModule,
@@ -223,72 +216,5 @@ describe('app.close()', () => {
     gate.resolve();
     void held;
     void asking;
-  });
-});
-
-describe('An application that does not enable shutdown hooks', () => {
-  let app: INestApplicationContext;
-
-  /** Whether the application logs a hint once it runs. */
-  async function hint(
-    store: LockStore,
-    signals: NodeJS.SignalsListener[],
-    { afterMs = 61_000, isListening = false } = {},
-  ): Promise<string | undefined> {
-    // The test runner listens to signals, too.
-    const listeners = process.listeners('SIGTERM');
-    process.removeAllListeners('SIGTERM');
-    for (const listener of signals) process.on('SIGTERM', listener);
-    jest.useFakeTimers({
-      doNotFake: [
-        'nextTick',
-        'queueMicrotask',
-        'setImmediate',
-        'clearImmediate',
-        'Date',
-        'performance',
-        'setInterval',
-        'clearInterval',
-      ],
-    });
-    const warned = jest.spyOn(Logger.prototype, 'warn').mockImplementation(() => undefined);
-    try {
-      const module = await Test.createTestingModule({ imports: [DistributedLockModule.forRoot({ store })] }).compile();
-      const server = isListening ? module.createNestApplication() : undefined;
-      app = server ?? module;
-      // Nest 10 logs a warning of its own if the compilation is slow.
-      warned.mockClear();
-      await (server ? server.listen(0, '127.0.0.1') : app.init());
-      jest.advanceTimersByTime(afterMs);
-      return warned.mock.calls[0]?.[0] as string | undefined;
-    } finally {
-      jest.useRealTimers();
-      warned.mockRestore();
-      process.removeAllListeners('SIGTERM');
-      for (const listener of listeners) process.on('SIGTERM', listener);
-      await app.close();
-    }
-  }
-
-  const { acquire, renew, release } = MemoryStore.prototype;
-  const lasting = { acquire, renew, release } as LockStore;
-
-  it('logs a warning, because its locks are not released', async () => {
-    await expect(hint(lasting, [])).resolves.toContain('Call app.enableShutdownHooks() in main.ts');
-  });
-
-  it('logs that warning after a second if it listens', async () => {
-    await expect(hint(lasting, [], { afterMs: 1000, isListening: true })).resolves.toContain('enableShutdownHooks()');
-  });
-
-  it('logs no warning while it may be a short script', async () => {
-    await expect(hint(lasting, [], { afterMs: 59_000 })).resolves.toBeUndefined();
-  });
-
-  it.each([
-    ['it handles signals itself', lasting, [() => undefined]],
-    ['its locks are in memory', new MemoryStore(), []],
-  ])('logs no warning when %s', async (_, store, signals) => {
-    await expect(hint(store, signals)).resolves.toBeUndefined();
   });
 });

@@ -39,7 +39,6 @@ describe('A project that the latest `nest new` generates, after the first steps 
     const [appModule] = codeBlocks(readme, 'diff');
     const testing = await readFile(join(root, 'docs/testing.md'), 'utf8');
     const e2eTest = codeBlocks(testing, 'diff').find(({ code }) => code.includes('AppModule'));
-    const [hooks = ''] = /app\.enableShutdownHooks\(\);/.exec(guide) ?? [];
     const [install] = codeBlocks(readme, 'sh');
     await writeFile(join(folder, 'src/billing.service.ts'), example!.code);
     await writeFile(join(folder, 'src/billing.service.spec.ts'), unitTest!.code);
@@ -49,7 +48,6 @@ describe('A project that the latest `nest new` generates, after the first steps 
     await edit('src/app.module.ts', (text) =>
       text.replace('ObserveModule.forRoot({', "$& endpoint: 'http://127.0.0.1:9',"),
     );
-    await edit('src/main.ts', (text) => text.replace('await app.listen', `${hooks}\n  await app.listen`));
     await edit('test/app.e2e-spec.ts', (text) => applyDiff(text, e2eTest!.code));
     const command = install!.code.trim().replace(/git\+\S+/, '"$TARBALL"');
     await runCommand('sh', ['-c', `${command} --prefer-offline --no-audit --no-fund`], folder, {

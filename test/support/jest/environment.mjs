@@ -10,6 +10,8 @@ const EVENT_METHODS = [
   ...['emit', 'listeners', 'listenerCount'],
 ];
 
+const PROCESS_EVENTS = /** @type {NodeJS.Signals[]} */ (['exit', 'SIGTERM', 'SIGINT', 'unhandledRejection']);
+
 /** Built-in names that no test replaces. */
 const BUILT_INS = [
   ...['Array', 'Boolean', 'Error', 'Function', 'JSON', 'Map', 'Math', 'Number', 'Object', 'Promise', 'Reflect'],
@@ -38,7 +40,7 @@ AsyncLocalStorage.prototype.run = function (...args) {
  */
 export default class Environment extends TestEnvironment {
   #variables = { ...process.env };
-  #exitListeners = process.listeners('exit');
+  #listeners = new Set(PROCESS_EVENTS.flatMap((event) => process.listeners(event)));
   #timeoutMs;
   #hasFailed = false;
   /** @type {(() => Promise<unknown>)[]} They end what the hooks of a failed file may have left running. */
@@ -73,7 +75,8 @@ export default class Environment extends TestEnvironment {
     for (const name of Object.keys(process.env)) if (!(name in this.#variables)) delete process.env[name];
     Object.assign(process.env, this.#variables);
     // An application that a test has not closed would keep its sandbox alive.
-    for (const each of process.listeners('exit')) if (!this.#exitListeners.includes(each)) process.off('exit', each);
+    for (const event of PROCESS_EVENTS)
+      for (const each of process.listeners(event)) if (!this.#listeners.has(each)) process.off(event, each);
     for (const storage of storages) storage.disable();
     storages.clear();
     await super.teardown();

@@ -1,0 +1,108 @@
+import { constants } from 'node:os';
+import { isMainThread } from 'node:worker_threads';
+import { realTime, systemRuntime } from '../../common/runtime.js';
+import { Applications, processWide } from './process-wide.js';
+
+const SIGNALS = ['SIGTERM', 'SIGINT'] as const;
+/** One Ctrl+C can arrive twice: from the terminal, and from a parent that passes it on, as npm does. */
+const ECHO_MS = 50;
+/** The kernel drops each signal for this process that it doesn't listen for. */
+const isInitProcess = process.pid === 1;
+
+export interface LockedWork {
+  readonly hasTasks: boolean;
+  /** Resolves when the process may end. */
+  finish(): Promise<void>;
+}
+
+/** If nobody else listens for a signal, this delays the end of the process until its locked work has ended. */
+class SignalListener {
+  readonly #applications = new Applications<LockedWork>();
+  #isFinishing = false;
+
+  add(application: LockedWork): void {
+    this.#applications.add(application);
+    if (isInitProcess) this.listen();
+  }
+
+  /** @param signal the signal that has closed the application, and that Nest sends again to end the process */
+  delete(application: LockedWork, signal: string | undefined): void {
+    this.#applications.delete(application);
+    if (this.#isFinishing) return;
+    const others = this.#applications.all;
+    if (others.length === 0) this.#stopListening();
+    else if (signal !== undefined && others.some(({ hasTasks }) => hasTasks)) this.listen();
+  }
+
+  /**
+   * Call this at the first lock, because a process with a listener only ends when its code yields. The listener stays
+   * between two locks, because Node drops a signal that arrives just before its listener is removed.
+   */
+  listen(): void {
+    if (!isMainThread) return;
+    for (const signal of SIGNALS) {
+      if (!process.listeners(signal).includes(this.#onSignal)) process.prependListener(signal, this.#onSignal);
+    }
+  }
+
+  /** Counts the listeners that the process would have without this package. */
+  countOthers(signal: string): number {
+    return process.listeners(signal as NodeJS.Signals).filter((listener) => listener !== this.#onSignal).length;
+  }
+
+  readonly #onSignal = (signal: NodeJS.Signals): void => {
+    if (this.#isFinishing) return;
+    const others = this.countOthers(signal);
+    const isBusy = this.#applications.all.some(({ hasTasks }) => hasTasks);
+    if (isBusy && others <= countExitHooks()) return void this.#finish(signal);
+    // The other listeners come next, and some of them only act if they are alone.
+    process.off(signal, this.#onSignal);
+    if (others === 0) this.#endProcess(signal);
+  };
+
+  async #finish(signal: NodeJS.Signals): Promise<void> {
+    this.#isFinishing = true;
+    // signal-exit counts the listeners in this same event, and leaves the signal to this one.
+    realTime(systemRuntime).timers.start(() => this.#endAtNextSignal(), ECHO_MS);
+    await Promise.allSettled(this.#applications.all.map((application) => application.finish()));
+    this.#stopListening();
+    try {
+      if (countExitHooks() > 0) process.emit(signal, signal);
+    } finally {
+      this.#endProcess(signal);
+    }
+  }
+
+  #endAtNextSignal(): void {
+    this.#stopListening();
+    if (isInitProcess) for (const signal of SIGNALS) process.once(signal, () => process.exit(exitCodeOf(signal)));
+  }
+
+  #stopListening(): void {
+    for (const signal of SIGNALS) process.off(signal, this.#onSignal);
+  }
+
+  #endProcess(signal: NodeJS.Signals): void {
+    try {
+      process.kill(process.pid, signal);
+    } finally {
+      // PID 1 survives its own signal, and Deno needs a permission to send it.
+      process.exit(exitCodeOf(signal));
+    }
+  }
+}
+
+export const signalListener = processWide('signal listener', () => new SignalListener());
+
+function exitCodeOf(signal: NodeJS.Signals): number {
+  return 128 + constants.signals[signal];
+}
+
+/** Counts the listeners of signal-exit 3 and 4. They handle no signal, but clean up and end the process if nobody does. */
+function countExitHooks(): number {
+  const emitters = [
+    Reflect.get(process, '__signal_exit_emitter__'),
+    Reflect.get(globalThis, Symbol.for('signal-exit emitter')),
+  ] as ({ readonly count?: number } | undefined)[];
+  return emitters.reduce((sum, emitter) => sum + (emitter?.count ?? 0), 0);
+}

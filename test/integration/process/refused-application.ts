@@ -1,0 +1,101 @@
+import 'reflect-metadata';
+import { Module } from '@nestjs/common';
+import { NestFactory } from '@nestjs/core';
+import { Transport } from '@nestjs/microservices';
+import { DistributedLockModule, LockManager, MemoryStore } from 'nestjs-fenced-lock';
+import { setImmediate, setTimeout } from 'node:timers/promises';
+
+// An application with an error that nobody handles. Arguments: the kind of application, the error, and a listener.
+const [kind, failure = '', listener] = process.argv.slice(2);
+// It stands for the connection to a database.
+setInterval(() => undefined, 1000);
+
+if (listener === 'reporter') {
+  process.on('unhandledRejection', (error: Error) => {
+    console.log(`reported ${error.name} with ${process.listenerCount('unhandledRejection')} listeners`);
+  });
+}
+if (listener === 'last resort') {
+  process.on('uncaughtException', (error, origin) => console.log(`caught ${error.name} from ${origin}`));
+}
+
+const store = new MemoryStore();
+await new LockManager(store).acquire('busy');
+const refuse = (locks: LockManager): Promise<void> => locks.withLock('busy', () => undefined);
+
+const FAILURES: Record<string, (locks: LockManager) => Promise<unknown>> = {
+  refusal: refuse,
+  'late refusal': (locks) => refuse(locks).finally(() => setTimeout(50)),
+  'lost lock': (locks) => locks.withLock('free', { maxHold: '10ms' }, (lock) => setTimeout(60_000, 0, lock)),
+  'invalid option': (locks) => refuse(locks).catch(() => locks.acquire('')),
+  bug: (locks) => refuse(locks).catch(() => Promise.reject(new RangeError('a bug'))),
+  async 'bug and refusals'(locks) {
+    const refusal = await refuse(locks).catch((error: Error) => error);
+    void Promise.reject(new RangeError('a bug'));
+    void Promise.reject(refusal);
+    await setTimeout(20);
+    throw refusal;
+  },
+};
+
+async function fail(locks: LockManager): Promise<void> {
+  try {
+    await FAILURES[failure]!(locks);
+  } finally {
+    void exitIfAlive();
+  }
+}
+
+async function exitIfAlive(): Promise<void> {
+  await setImmediate();
+  await setImmediate();
+  console.log('alive');
+  process.exit(0);
+}
+
+function moduleWith(onApplicationBootstrap?: (locks: LockManager) => unknown) {
+  @Module({ imports: [DistributedLockModule.forRoot({ store })] })
+  class AppModule {
+    constructor(private readonly locks: LockManager) {}
+
+    onApplicationBootstrap(): unknown {
+      return onApplicationBootstrap?.(this.locks);
+    }
+  }
+  return AppModule;
+}
+
+const logger = { log: () => undefined, warn: () => undefined, error: (text: string) => console.log(`logged ${text}`) };
+const serve = async (module = moduleWith()) => {
+  const app = await NestFactory.create(module, { logger });
+  await app.listen(0, '127.0.0.1');
+  return app;
+};
+
+const KINDS: Record<string, () => Promise<unknown>> = {
+  server: async () => void fail((await serve()).get(LockManager)),
+  async microservice() {
+    const options = { host: '127.0.0.1', port: 0 };
+    const app = await NestFactory.createMicroservice(moduleWith(), { transport: Transport.TCP, options, logger });
+    await app.listen();
+    void fail(app.get(LockManager));
+  },
+  worker: () =>
+    NestFactory.createApplicationContext(
+      moduleWith((locks) => void setTimeout(100).then(() => fail(locks))),
+      { logger },
+    ),
+  async script() {
+    const app = await NestFactory.createApplicationContext(moduleWith(), { logger });
+    await fail(app.enableShutdownHooks().get(LockManager));
+  },
+  'startup hook': () => serve(moduleWith(fail)),
+  'startup hook of a second server': () => serve().then(() => serve(moduleWith(fail))),
+  async 'step before listen()'() {
+    const app = await NestFactory.create(moduleWith(), { logger });
+    await fail((await app.init()).get(LockManager));
+  },
+};
+
+// Node reports the failure of a top-level `await` in another way.
+void KINDS[kind!]!();
