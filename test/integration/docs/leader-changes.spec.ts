@@ -1,8 +1,13 @@
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import type { Type } from '@nestjs/common';
-import { LockManager, type Election, type Lock, type OnLeadershipAcquired } from 'nestjs-fenced-lock';
+import {
+  LockManager,
+  type Election,
+  type Lock,
+  type OnLeadershipAcquired,
+  type OnLeadershipLost,
+} from 'nestjs-fenced-lock';
 import { mockFences } from 'nestjs-fenced-lock/testing';
-import { compileFunction } from 'node:vm';
 import { defer } from 'rxjs';
 import { manualLocks } from '../../support/locks/manual-locks.js';
 import { deferred } from '../nest/deferred.js';
@@ -30,7 +35,7 @@ const EVENTS: [string, LeaderEvent][] = [
 /** Plays the event while the leader awaits `slowStep`. Resolves when another instance has taken over. */
 async function play(
   event: LeaderEvent,
-  createLeader: (slowStep: () => Promise<void>) => OnLeadershipAcquired,
+  createLeader: (slowStep: () => Promise<void>) => OnLeadershipAcquired & Partial<OnLeadershipLost>,
 ): Promise<void> {
   const instance = manualLocks();
   const { locks, memory, store, runtime } = instance;
@@ -42,6 +47,7 @@ async function play(
       elected.resolve(lock);
       return leader.onLeadershipAcquired(lock);
     },
+    onLeadershipLost: (lock) => leader.onLeadershipLost?.(lock),
   });
   const lock = await elected.promise;
   // In a second leadership, the instance would be right to work again.
@@ -83,21 +89,14 @@ describe.each(EVENTS)('A leader of the manual that %s', (_, event) => {
     expect(rows).toEqual([{ id: 2 }, { id: 3 }]);
   });
 
-  it("doesn't start its consumer", async () => {
-    const [, advice] = /call (.*?) after each `await`/.exec(snippets.text)!;
-    const check = compileFunction(advice!.match(/[\w.]+\(\)/g)!.join(';'), ['lock']);
+  it('stops a consumer that has started late', async () => {
     const steps: string[] = [];
 
     await play(event, (connect) => ({
-      async onLeadershipAcquired(lock) {
-        check(lock);
-        steps.push('connects');
-        await connect();
-        check(lock);
-        steps.push('consumes');
-      },
+      onLeadershipAcquired: () => connect().then(() => steps.push('consumes')),
+      onLeadershipLost: () => steps.push('stops'),
     }));
 
-    expect(steps).toEqual(['connects']);
+    expect(steps.slice(-2)).toEqual(['consumes', 'stops']);
   });
 });

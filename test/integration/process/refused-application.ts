@@ -30,7 +30,7 @@ const FAILURES: Record<string, (locks: LockManager) => Promise<unknown>> = {
   'invalid option': (locks) => refuse(locks).catch(() => locks.acquire('')),
   bug: (locks) => refuse(locks).catch(() => Promise.reject(new RangeError('a bug'))),
   async 'bug and refusals'(locks) {
-    const refusal = await refuse(locks).catch((error: Error) => error);
+    const refusal = (await refuse(locks).catch((error: unknown) => error)) as Error;
     void Promise.reject(new RangeError('a bug'));
     void Promise.reject(refusal);
     await setTimeout(20);

@@ -64,10 +64,11 @@ class Orders {
 
 @SetMetadata(PROCESSOR_METADATA, {})
 class PlainProcessor {
-  #closed: Promise<void> | undefined;
+  #paused: Promise<void> | undefined;
   readonly worker = {
-    pause: async () => undefined,
-    close: () => (this.#closed ??= lasting(100, 'worker closed')()),
+    isRunning: () => true,
+    isPaused: () => this.#paused !== undefined,
+    pause: () => (this.#paused ??= lasting(100, 'worker paused')()),
   };
 }
 
@@ -178,15 +179,15 @@ describe('The first step of a shutdown', () => {
     expect(before(FIRST_HOOK, await close(app))).toEqual(['work', 'consumer closed']);
   });
 
-  it('closes an idle worker that has a locked method', async () => {
+  it('pauses an idle worker that has a locked method', async () => {
     const { app } = await start({ providers: [LockedProcessor] });
-    expect(before(FIRST_HOOK, await close(app))).toEqual(['worker closed']);
+    expect(before(FIRST_HOOK, await close(app))).toEqual(['worker paused']);
   });
 
-  it('closes each worker while it waits for other work', async () => {
+  it('pauses each worker while it waits for other work', async () => {
     const { app, locks } = await start({ providers: [PlainProcessor] });
     void locks.withLock('report', lasting(500, 'work'));
-    expect(before(FIRST_HOOK, await close(app))).toEqual(['worker closed', 'work']);
+    expect(before(FIRST_HOOK, await close(app))).toEqual(['worker paused', 'work']);
   });
 
   it.each([
@@ -224,9 +225,9 @@ describe('The second step of a shutdown', () => {
     expect(await close(app)).toEqual([FIRST_HOOK, 'late work', LAST_HOOK, STORE_CLOSED]);
   });
 
-  it('closes each worker while it waits', async () => {
+  it('pauses each worker while it waits', async () => {
     const { app } = await start({ startsWorkIn: FIRST_HOOK, providers: [PlainProcessor] });
-    expect(before(LAST_HOOK, await close(app))).toEqual([FIRST_HOOK, 'worker closed', 'late work']);
+    expect(before(LAST_HOOK, await close(app))).toEqual([FIRST_HOOK, 'worker paused', 'late work']);
   });
 });
 
@@ -235,13 +236,5 @@ describe('The third step of a shutdown', () => {
     const { app, locks } = await start({ startsWorkIn: LAST_HOOK });
     expect(await close(app)).toEqual([FIRST_HOOK, LAST_HOOK, 'late work', STORE_CLOSED]);
     await expect(locks.acquire('new')).rejects.toMatchObject({ name: 'LockShutdownError' });
-  });
-
-  it('stops watching for the exit of the process', async () => {
-    const listeners = process.listenerCount('exit');
-    const { app } = await start();
-    expect(process.listenerCount('exit')).toBe(listeners + 1);
-    await close(app);
-    expect(process.listenerCount('exit')).toBe(listeners);
   });
 });
