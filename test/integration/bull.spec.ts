@@ -4,7 +4,6 @@ import type { INestApplicationContext } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import type { DoneCallback, Job, Queue } from 'bull';
 import { DistributedLockModule, FencingToken, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
-import { PHRASES } from '../support/phrases.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 
 @Processor('bills')
@@ -13,6 +12,16 @@ class Bills {
   @WithLock('plain')
   async plain(_job: Job): Promise<unknown> {
     return LockManager.current()?.key;
+  }
+
+  @Process('inner')
+  async withoutLock(_job: Job): Promise<string> {
+    return this.inner();
+  }
+
+  @WithLock('inner')
+  async inner(): Promise<string> {
+    return 'inner';
   }
 
   @Process('second')
@@ -71,9 +80,13 @@ describe('A locked processor of @nestjs/bull', () => {
     await expect(run(name)).resolves.toBe(result);
   });
 
-  it.each(['plain', 'second', 'callback'])('fails its job while the key is busy: %s', async (name) => {
-    await using _ = await new LockManager(store).acquire(name);
-    await expect(run(name, { id: 1 })).rejects.toThrow(PHRASES.holder);
+  it.each(['plain', 'second', 'callback', 'inner'])('waits while the key is busy: %s', async (name) => {
+    const lock = await new LockManager(store).acquire(name);
+    const waiting = new Promise((resolve) => app.get(LockManager).on('waiting', resolve));
+    const finished = run(name, { id: 1 });
+    await waiting;
+    await lock.release();
+    await expect(finished).resolves.toEqual(expect.any(String));
   });
 
   it('keeps its lock until it calls back, and that outcome decides whether the work is done', async () => {

@@ -1,19 +1,22 @@
 import { roleOf } from '../method-role.js';
 import { callDirectly } from './direct-call.js';
 import type { Caller, MethodCall } from './method-call.js';
+import { failJob } from './queue-call.js';
 import { runQueueJob } from './queue-jobs.js';
 
 type Done = (error?: unknown, result?: unknown) => void;
 
 /**
- * A queue of Bull. It learns of a refusal as a failed job, and delivers jobs until Nest closes it. Bull passes a callback
- * to a processor with two or more parameters, and then ignores its promise.
+ * A queue of Bull. It can't postpone a job, so a call waits, and a refusal fails the job. It delivers jobs until Nest
+ * closes it. Bull passes a callback to a processor with two or more parameters, and then ignores its promise.
  */
 export const bullCaller: Caller = {
   call(call) {
     if (call.method.returnsObservable) return callDirectly(call);
     return runQueueJob(() => (typeof call.args[1] === 'function' ? callWithCallback(call) : callDirectly(call)));
   },
+
+  onRefused: failJob,
 };
 
 /** Holds the lock until the job has ended, and then reports its outcome to Bull, also if the method has not run. */

@@ -2,25 +2,24 @@ import { LockBusyError, LockError } from '../../common/errors.js';
 import { messageOf } from '../../common/redact.js';
 import { logger } from '../call-logger.js';
 
-const IF_BUSY =
-  "If each event must be handled, set `wait`, or raise it. If one of the calls for a key is enough, set `onBusy: 'skip'`, which ends this warning.";
 const IF_UNSETTLED =
   "The package can't acknowledge or return the messages of this transport. If your handler has to do that, move @WithLock to a service " +
   'that the handler calls. Acknowledge the message when that call resolves, and return it to the broker after a pause when it rejects. ' +
-  'If the transport delivers an event only once, a refused one is dropped, so set `wait`. Further such messages are logged at debug level.';
+  'Further such messages are logged at debug level.';
 
-/** Logs events that nobody sends again. Each handler warns once for each kind of refusal, because thousands can follow. */
+/** Logs the events that a lock has kept from their handler. */
 export class DroppedEvents {
+  readonly #counts = new Map<string, number>();
   readonly #warned = new Set<string>();
 
-  report(handler: string, error: LockError): void {
-    const isBusy = error instanceof LockBusyError;
-    const event = `Dropped an event for ${handler}. ${isBusy ? error.situation : error.message}`;
-    const advice = `${isBusy ? `${IF_BUSY} ` : ''}Further such events are logged at debug level.`;
-    this.#log(`${handler} ${error.code}`, event, advice);
+  /** For an event that nobody sends again. Each gets its own line, whose key is often the only trace of the lost work. */
+  report(handler: string, error: unknown): void {
+    const count = (this.#counts.get(handler) ?? 0) + 1;
+    this.#counts.set(handler, count);
+    logger.error(`Dropped an event for ${handler} (${count} so far). ${messageOf(error)}`);
   }
 
-  /** For an unknown transport, where the message may be lost, or stop its consumer. Without an error, it was skipped. */
+  /** For an unknown transport, where the message may stop its consumer. Without an error, it was skipped. */
   reportUnsettled(handler: string, error?: unknown): void {
     const log = (kind: string, reason: string): void =>
       this.#log(`${handler} ${kind}`, `A message for ${handler} was not handled. ${reason}`, IF_UNSETTLED);
@@ -34,4 +33,13 @@ export class DroppedEvents {
     this.#warned.add(kind);
     logger.warn(`${event} ${advice}`);
   }
+}
+
+const byOwner = new WeakMap<object, DroppedEvents>();
+
+/** @param owner a lock manager, or the modules of an application */
+export function droppedEventsOf(owner: object): DroppedEvents {
+  const events = byOwner.get(owner) ?? new DroppedEvents();
+  byOwner.set(owner, events);
+  return events;
 }

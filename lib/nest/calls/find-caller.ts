@@ -1,17 +1,28 @@
-import { isBullHandler, isMicroserviceHandler } from '../internals/handler-metadata.js';
+import { isBullHandler, isEventsHandler, isMicroserviceHandler } from '../internals/handler-metadata.js';
 import { isListener } from '../internals/listeners.js';
+import { isQueueProcessor } from '../internals/queue-workers.js';
 import { decoratedMethod, type LockedMethod } from '../locked-method.js';
 import { bullCaller } from './bull-call.js';
 import { directCaller } from './direct-call.js';
-import { listenerCaller } from './listener-call.js';
+import { eventBusCaller, listenerCaller } from './listener-call.js';
 import { messageCaller } from './message-call.js';
 import type { Caller } from './method-call.js';
-import { postponingCaller } from './queue-call.js';
+import { processorCallerOf } from './queue-call.js';
 
 const callers = new WeakMap<LockedMethod, Caller>();
 
+export function callerOf(method: LockedMethod, instance: unknown, args: readonly unknown[]): Caller {
+  const caller = callerByDecorators(method, instance);
+  if (caller !== directCaller || !instance) return caller;
+  // These decorators are on the class, which may have inherited the method.
+  const { name, onBusy } = method;
+  if (name === 'handle' && isEventsHandler(instance.constructor)) return eventBusCaller;
+  const isProcessor = onBusy === 'postpone' || (name === 'process' && isQueueProcessor(instance));
+  return isProcessor ? processorCallerOf(method, instance, args[0]) : caller;
+}
+
 /** Decides at the first call, because the decorators above `@WithLock` run after it. */
-export function callerOf(method: LockedMethod, instance: unknown): Caller {
+function callerByDecorators(method: LockedMethod, instance: unknown): Caller {
   const known = callers.get(method);
   if (known) return known;
   const caller = findCaller(method, instance);
@@ -19,9 +30,8 @@ export function callerOf(method: LockedMethod, instance: unknown): Caller {
   return caller;
 }
 
-function findCaller({ prototype, name, onBusy }: LockedMethod, instance: unknown): Caller {
+function findCaller({ prototype, name }: LockedMethod, instance: unknown): Caller {
   const handler = decoratedMethod(prototype, name);
-  if (onBusy === 'postpone') return postponingCaller;
   if (isBullHandler(handler)) return bullCaller;
   if (isMicroserviceHandler(handler)) return messageCaller;
   return isListener(handler, instance ?? prototype, name) ? listenerCaller : directCaller;

@@ -1,19 +1,28 @@
-import { LockBusyError, LockError, LockShutdownError } from '../../common/errors.js';
-import { isOutcomeRead } from '../internals/listeners.js';
+import {
+  LockBusyError,
+  LockError,
+  LockReentryError,
+  LockUnavailableError,
+  type LockShutdownError,
+} from '../../common/errors.js';
+import { isOutcomeRead, isOutcomeReturned, mayBeAwaited } from '../internals/listeners.js';
+import { roleOf } from '../method-role.js';
 import { callDirectly } from './direct-call.js';
-import { DroppedEvents } from './dropped-events.js';
+import { droppedEventsOf } from './dropped-events.js';
 import { logger } from '../call-logger.js';
+import { HandlerRun } from './handling.js';
 import type { Caller, MethodCall } from './method-call.js';
 
-const droppedEvents = new WeakMap<object, DroppedEvents>();
+/** A call that a shutdown has abandoned still gets its error if the process lives on. */
+const reportedCalls = new WeakSet<MethodCall>();
 
 /**
- * An emitter, which neither sends an event again nor waits for its listeners. The log learns of a refusal, and a call
- * ends with its method. A shutdown serves these calls until the lock store closes.
+ * An emitter, which never sends an event again. So a call waits for its key, and the log learns of a refusal. A call ends
+ * with its method. A shutdown serves these calls until the lock store closes.
  */
 export const listenerCaller: Caller = {
   call(call) {
-    const result = callDirectly(call);
+    const result = callPatiently(call, mayBeAwaited(call.handler));
     if (!(result instanceof Promise) || isOutcomeRead(call.handler)) return result;
     // An unhandled rejection would end the process. Other errors do that without a lock, too.
     return result.catch((error: unknown) => {
@@ -23,16 +32,35 @@ export const listenerCaller: Caller = {
   },
 
   onRefused(call, error) {
-    if (call.method.onBusy === 'throw') throw error;
-    if (error instanceof LockBusyError) droppedEventsOf(call).report(call.instanceName, error);
-    else if (error instanceof LockShutdownError) {
-      logger.warn(`Skipped ${call.instanceName}, because this application is shutting down.`);
-    } else throw error;
+    if (call.method.onBusy === 'throw' || !isRefusal(error)) throw error;
+    reportDropped(call, error);
+    if (isOutcomeReturned(call.handler)) throw error;
   },
 };
 
-function droppedEventsOf({ manager }: MethodCall): DroppedEvents {
-  const events = droppedEvents.get(manager) ?? new DroppedEvents();
-  droppedEvents.set(manager, events);
-  return events;
+/** The event bus of CQRS. It is like an emitter, but catches the errors of its handlers, and publishes them. */
+export const eventBusCaller: Caller = {
+  call: (call) => callPatiently(call, false),
+
+  onRefused(call, error) {
+    if (call.method.onBusy !== 'throw' && isRefusal(error)) reportDropped(call, error);
+    throw error;
+  },
+};
+
+function callPatiently(call: MethodCall, isAwaitable: boolean): unknown {
+  // The scheduler calls such a method too. For an event, `observeHandlers` has begun the run already.
+  if (roleOf(call.method).isScheduled) return callDirectly(call);
+  const onAbandoned = (error: LockShutdownError): void => reportDropped(call, error);
+  return new HandlerRun(call.args, { mayBeAwaited: isAwaitable, onAbandoned }).run(() => callDirectly(call));
+}
+
+function reportDropped(call: MethodCall, error: LockError): void {
+  if (!reportedCalls.has(call)) droppedEventsOf(call.manager).report(call.instanceName, error);
+  reportedCalls.add(call);
+}
+
+/** Other errors, such as that of an invalid key, are failures of the handler. */
+function isRefusal(error: unknown): error is LockError {
+  return [LockBusyError, LockUnavailableError, LockReentryError].some((type) => error instanceof type);
 }

@@ -8,6 +8,8 @@ export interface QueueJob {
   readonly attemptsStarted: number;
   /** Unlike `attemptsStarted`, it does not count the starts that were postponed. */
   readonly attemptsMade: number;
+  /** The worker that has the job. */
+  readonly queue?: { readonly opts?: { readonly maxStartedAttempts?: number } };
   moveToDelayed(timestamp: number, token: string): Promise<void>;
   /** Ends the delay. Rejects if the job is not delayed. */
   promote?(): Promise<void>;
@@ -32,6 +34,11 @@ export class PostponedError extends Error {
 export function canPostpone(job: unknown): job is QueueJob {
   const { token, attemptsStarted, moveToDelayed } = (job ?? {}) as Partial<QueueJob>;
   return typeof token === 'string' && typeof attemptsStarted === 'number' && typeof moveToDelayed === 'function';
+}
+
+/** BullMQ counts a postponed start too, and fails a job for good that has too many. */
+export function hasLimitedStarts(job: QueueJob): boolean {
+  return Boolean(job.queue?.opts?.maxStartedAttempts);
 }
 
 /** Gives the job back to its queue, and returns the error with which the processor must end. */

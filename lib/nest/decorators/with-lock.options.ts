@@ -51,6 +51,6 @@ export function splitOptions(options: WithLockDecoratorOptions): [MethodSettings
   // Each call checks the name that a function returns. Here, any valid name stands for it.
   const work = once === undefined ? {} : { once: typeof once === 'function' ? 'work' : once };
   toLockSettings({ ...lockOptions, ...work }, undefined, KNOWN);
-  // A job that waits for the default time would keep its worker from other jobs.
-  return [settings, settings.onBusy === 'postpone' ? { wait: 0, ...lockOptions } : lockOptions];
+  // With the `wait` of the module, the instances would run the method in turn.
+  return [settings, settings.onBusy === 'skip' ? { ...lockOptions, wait: options.wait ?? 0 } : lockOptions];
 }

@@ -1,16 +1,15 @@
 import { Inject, Module, type FactoryProvider } from '@nestjs/common';
 import { HttpAdapterHost, LazyModuleLoader, ModulesContainer } from '@nestjs/core';
+import { observeHandlers } from '../calls/observe-handlers.js';
 import { runQueueJob } from '../calls/queue-jobs.js';
 import { toEventStreamError, toGraphQLError } from '../errors/application-filters.js';
 import { patchEventStreams } from '../internals/event-streams.js';
 import { mapResolverErrors } from '../internals/graphql-resolvers.js';
 import { HOOK_ORDER_CHECK } from '../internals/hook-order-check.js';
 import { HookPhases, type Phase } from '../internals/hook-phases.js';
-import { observeEmitters } from '../internals/listeners.js';
 import { wrapProcessors } from '../internals/queue-workers.js';
 import { SchedulerObserver } from '../internals/scheduler.js';
 import { checkInternals } from '../internals/startup-check.js';
-import { hasListenerWhoseErrorsEscape } from '../lock-explorer.js';
 import { ApplicationShutdown } from './application-shutdown.js';
 import { CloseCalls } from './close-calls.js';
 import { LeaderElections } from './leader-elections.js';
@@ -58,7 +57,7 @@ export class LockHooksModule {
           checkInternals(modules);
           mapResolverErrors(modules, toGraphQLError);
           patchEventStreams(toEventStreamError);
-          if (hasListenerWhoseErrorsEscape(modules.values())) observeEmitters(modules);
+          observeHandlers(modules);
           shutdown.setStartingUp(true);
           shutdown.watchRequests();
           wrapProcessors(modules.values(), runQueueJob);

@@ -38,6 +38,29 @@ describe('the queue processor', () => {
     expect(result.fence).toBeGreaterThan(elsewhere.fencingToken);
   });
 
+  it('completes each export, and runs one for each tenant and three in all', async () => {
+    const { ExportsProcessor } = await snippets.claim('class ExportsProcessor').load<{ ExportsProcessor: Type }>();
+    using log = jest.spyOn(console, 'log').mockReturnValue();
+    const { imports } = await startQueue('exports', afterwards);
+    const module = await Test.createTestingModule({
+      imports: [...imports, LockingTestingModule.forRoot()],
+      providers: [ExportsProcessor],
+    }).compile();
+    afterwards(() => module.close());
+    module.useLogger(false);
+    await module.init();
+    const keys = ['exports', 'exports#slot-2', 'exports#slot-3'];
+    const slots = await Promise.all(keys.map((key) => module.get(TestLocks).holdElsewhere(key)));
+
+    const queue = module.get<Queue>(getQueueToken('exports'));
+    await queue.addBulk([...'aabbcd'].map((tenant) => ({ name: 'export', data: { tenant } })));
+    await eventually(async () => expect(await queue.getDelayedCount()).toBe(6));
+    expect(log).not.toHaveBeenCalled();
+    for (const slot of slots) await slot.release();
+    await eventually(async () => expect(await queue.getCompletedCount()).toBe(6));
+    expect(log).toHaveBeenCalledTimes(6);
+  });
+
   it('of a repeating job drops the repeats that are due during a slow run on another instance', async () => {
     const { SyncProcessor } = await snippets.claim('class SyncProcessor').load<{ SyncProcessor: Type }>();
     using log = jest.spyOn(console, 'log').mockReturnValue();

@@ -29,8 +29,7 @@ async function start(trouble: 'busy' | 'outage', { imports = [], providers = [] 
   await app.useWebSocketAdapter(new WsAdapter(app)).listen(0, '127.0.0.1');
   onTestFinished(() => app.close());
   const expectLogged = (...methods: string[]) => {
-    const start = trouble === 'busy' ? PHRASES.droppedEvent : 'The listener';
-    const expected = methods.map((method) => expect.stringContaining(`${start} ${method}`));
+    const expected = methods.map((method) => expect.stringContaining(`${PHRASES.droppedEvent} ${method}`));
     return eventually(() => expect([...lines].sort()).toEqual(expected));
   };
   return { app, expectLogged };
@@ -42,12 +41,12 @@ async function startRedis(): Promise<{ host: string; port: number }> {
   return { host: '127.0.0.1', port: redis.port };
 }
 
-describe.each(['busy', 'outage'] as const)('The log learns of a refused listener (%s)', (trouble) => {
+describe.each(['busy', 'outage'] as const)('The log learns of a listener whose `wait` is over (%s)', (trouble) => {
   it('with @OnEvent, unless `emitAsync` gets the error', async () => {
     @Injectable()
     class Orders {
       @OnEvent('paid', { suppressErrors: false })
-      @WithLock('key')
+      @WithLock('key', { wait: '10ms' })
       async ship(): Promise<void> {}
 
       @OnEvent('checked', { suppressErrors: false })
@@ -69,12 +68,12 @@ describe.each(['busy', 'outage'] as const)('The log learns of a refused listener
       async process(): Promise<void> {}
 
       @bullMq.OnWorkerEvent('completed')
-      @WithLock('key')
+      @WithLock('key', { wait: '10ms' })
       async completed(): Promise<void> {}
     }
     @bullMq.QueueEventsListener('mails', { lastEventId: '0' })
     class Watcher extends bullMq.QueueEventsHost {
-      @WithLock('key')
+      @WithLock('key', { wait: '10ms' })
       @bullMq.OnQueueEvent('completed')
       async completed(): Promise<void> {}
     }
@@ -91,11 +90,11 @@ describe.each(['busy', 'outage'] as const)('The log learns of a refused listener
       async process(): Promise<void> {}
 
       @bull.OnGlobalQueueCompleted()
-      @WithLock('key')
+      @WithLock('key', { wait: '10ms' })
       async anywhere(): Promise<void> {}
 
       @bull.OnQueueCompleted({ name: 'bill' })
-      @WithLock('key')
+      @WithLock('key', { wait: '10ms' })
       async here(): Promise<void> {}
     }
     const queue = bull.BullModule.registerQueue({ name: 'bills', redis: await startRedis() });
@@ -107,13 +106,13 @@ describe.each(['busy', 'outage'] as const)('The log learns of a refused listener
   it('that is a hook of a gateway', async () => {
     @WebSocketGateway()
     class Chat {
-      @WithLock('key')
+      @WithLock('key', { wait: '10ms' })
       async afterInit(): Promise<void> {}
 
-      @WithLock('key')
+      @WithLock('key', { wait: '10ms' })
       async handleConnection(): Promise<void> {}
 
-      @WithLock('key')
+      @WithLock('key', { wait: '10ms' })
       async handleDisconnect(): Promise<void> {}
     }
     const { app, expectLogged } = await start(trouble, { providers: [Chat] });
@@ -130,7 +129,7 @@ describe('A locked listener', () => {
   it.each(decorators)('with @%s of Bull rejects only with the errors of its own work', async (_, Listener) => {
     class Bills {
       @((Listener as (options: object) => MethodDecorator)({}))
-      @WithLock('key')
+      @WithLock('key', { wait: '10ms' })
       async listen(): Promise<void> {
         throw new RangeError();
       }

@@ -7,7 +7,6 @@ import { firstValueFrom } from 'rxjs';
 import { startMosquitto, type Broker } from '../../support/servers/brokers.js';
 import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
-import { PHRASES } from '../../support/phrases.js';
 
 @Controller()
 class Orders {
@@ -88,13 +87,15 @@ describe('The MQTT transport', () => {
     expect(instances.flatMap(({ warnings }) => warnings).join()).not.toContain('Orders.bill');
   });
 
-  it('logs an event that a busy key has dropped', async () => {
-    const { locks, handled, warnings } = await startInstance();
+  it('lets an event wait for its key', async () => {
+    const { locks, handled } = await startInstance();
     const lock = await locks.acquire('secret:a');
+    const waiting = new Promise((resolve) => locks.on('waiting', resolve));
     client.emit('viewed', { id: 'a' });
-    await eventually(() => expect(warnings).toEqual([expect.stringContaining(`${PHRASES.droppedEvent} Orders.count`)]));
-    await lock.release();
+    await waiting;
     expect(handled()).toEqual([]);
+    await lock.release();
+    await eventually(() => expect(handled()).toEqual(['a']));
   });
 
   it('answers a request that is running when a shutdown begins', async () => {

@@ -130,47 +130,42 @@ describe('An application with gRPC, GraphQL, RabbitMQ and NATS', () => {
     await expectEmptyQueue();
   });
 
-  it('handles each message once through a busy key and an outage, or tells its sender or the log', async () => {
+  it('handles each message once through a busy key and an outage, or tells its sender', async () => {
     const proxy = await TcpProxy.start(redis.port);
     onTestFinished(() => proxy.close());
     const instance = await startInstance(proxy.url());
     const other = new LockManager(await connectRedis({ nodes: [redis.url], ttlMs: 30_000 }));
     onTestFinished(() => other.shutdown());
 
-    const expectRefusals = async (name: string, grpc: string, graphql: string, message: RegExp, logged: RegExp) => {
+    const expectRefusals = async (name: string, grpc: string, graphql: string, message: RegExp) => {
       expect(await sendAll(name, instance)).toEqual({
         ...each(expect.stringMatching(message)),
         ...SENT,
         grpc,
         graphql,
       });
-      await instance.process.waitForOutput(logged);
       // RabbitMQ delivers in order, so the event was refused before this request.
       expect(await send('rabbitmq-request', name, instance)).toMatch(message);
       expect(charges(name, instance)).toEqual(each(0));
     };
     const lock = await other.acquire(WAYS.map((way) => `secret:busy-${way}`));
-    await expectRefusals(
-      'busy',
-      'ABORTED',
-      'LOCK_BUSY',
-      /in use/,
-      new RegExp(`warning: ${PHRASES.droppedEvent} .*natsEvent.*busy-nats-event" ${PHRASES.holder}`),
-    );
+    const waitForEvents = async (name: string) => {
+      for (const way of Object.keys(SENT)) await instance.process.waitForOutput(`charged ${name}-${way}.`);
+    };
+    await expectRefusals('busy', 'ABORTED', 'LOCK_BUSY', /in use/);
     await lock.release();
-    await instance.process.waitForOutput('charged busy-rabbitmq-event.');
+    await waitForEvents('busy');
 
     await proxy.close();
-    const logged = new RegExp(`warning: ${PHRASES.droppedEvent} .*natsEvent.*outage-nats-event" is unavailable`);
-    await expectRefusals('outage', 'UNAVAILABLE', 'LOCK_UNAVAILABLE', /cannot do this/, logged);
+    await expectRefusals('outage', 'UNAVAILABLE', 'LOCK_UNAVAILABLE', /cannot do this/);
     await proxy.pass();
-    await instance.process.waitForOutput('charged outage-rabbitmq-event.');
+    await waitForEvents('outage');
 
     await instance.process.stop();
     await expectEmptyQueue();
-    for (const name of ['busy', 'outage']) expect(charges(name, instance)).toEqual({ ...each(0), 'rabbitmq-event': 1 });
-    const dropped = instance.process.output.split('\n').filter((line) => line.includes(PHRASES.droppedEvent));
-    expect(dropped).toEqual(Array(2).fill(expect.stringContaining('natsEvent')));
+    for (const name of ['busy', 'outage'])
+      expect(charges(name, instance)).toEqual({ ...each(0), 'rabbitmq-event': 1, 'nats-event': 1 });
+    expect(instance.process.output).not.toContain(PHRASES.droppedEvent);
   });
 
   it('handles each message once in a rolling deploy, and drops no answer', async () => {

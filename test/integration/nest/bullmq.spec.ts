@@ -4,6 +4,7 @@ import type { INestApplicationContext } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { QueueEvents, type Job, type Queue } from 'bullmq';
 import { DistributedLockModule, FencingToken, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
+import { once } from 'node:events';
 import { testRedis, type TestRedis } from './redis.js';
 
 @Processor('mails')
@@ -61,9 +62,13 @@ describe('BullMQ processors', () => {
     await expect(process('mails')).resolves.toEqual(['welcome', 'string', 'number', false, 'mail:ada']);
   });
 
-  it('fail a job while the key is busy, so that BullMQ retries it', async () => {
-    await using _ = await new LockManager(store).acquire('mail:ada');
-    await expect(process('mails')).rejects.toThrow(/"mail:ada" is held by/);
+  it('postpone a job while the key is busy', async () => {
+    const lock = await new LockManager(store).acquire('mail:ada');
+    const postponed = once(events[0]!, 'delayed');
+    const processed = process('mails');
+    await postponed;
+    await lock.release();
+    await expect(processed).resolves.toContain('mail:ada');
   });
 
   it('fail a job instead of overwriting an argument of BullMQ', async () => {

@@ -35,7 +35,7 @@ let handled = deferred<unknown>();
 
 @EventsHandler(OrderPaid)
 class OrderPaidHandler implements IEventHandler<OrderPaid> {
-  @WithLock('mail:{0.id}')
+  @WithLock('mail:{0.id}', { wait: 0 })
   async handle(event: OrderPaid): Promise<void> {
     handled.resolve([event.id, LockManager.current()?.key]);
   }
@@ -72,7 +72,7 @@ describe('CQRS handlers', () => {
     await expect(handled.promise).resolves.toEqual(['7', 'mail:7']);
   });
 
-  it('report to the bus of unhandled exceptions that the key of an event is busy', async () => {
+  it('report to the bus of unhandled exceptions that the key of an event is still busy after its `wait`', async () => {
     await using _ = await new LockManager(store).acquire('mail:7');
     const told = firstValueFrom(app.get(UnhandledExceptionBus));
     app.get(EventBus).publish(new OrderPaid('7'));

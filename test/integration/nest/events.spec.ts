@@ -51,10 +51,15 @@ describe('@OnEvent methods', () => {
     ]);
   });
 
-  it('are skipped while the key is busy', async () => {
-    await using _ = await new LockManager(store).acquire(['order:7', 'order-below:7']);
-    await app.get(EventEmitter2).emitAsync('order.created', { id: '7' });
+  it('wait while the key is busy', async () => {
+    const lock = await new LockManager(store).acquire(['order:7', 'order-below:7']);
+    const waiting = new Promise((resolve) => app.get(LockManager).on('waiting', resolve));
+    const emitted = app.get(EventEmitter2).emitAsync('order.created', { id: '7' });
+    await waiting;
     expect(handled).toEqual([]);
+    await lock.release();
+    await emitted;
+    expect(handled).toHaveLength(2);
   });
 
   it("fail while the key is busy if onBusy is 'throw'", async () => {

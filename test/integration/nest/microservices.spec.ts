@@ -20,6 +20,7 @@ import {
   MemoryStore,
   WithLock,
 } from 'nestjs-fenced-lock';
+import { eventually } from '../../support/eventually.js';
 import { deferred, type Deferred } from './deferred.js';
 import { freePort } from './free-port.js';
 
@@ -74,7 +75,7 @@ class Orders {
   constructor(private readonly locks: LockManager) {}
 
   @EventPattern('ordered')
-  @WithLock('order')
+  @WithLock('order', { wait: 0 })
   async bill(_order: unknown): Promise<void> {}
 
   @EventPattern('ordered')
@@ -83,16 +84,25 @@ class Orders {
 
   @EventPattern('shipped')
   async ship(_order: unknown): Promise<void> {
+    await this.locks.withLock('order', { wait: 0 }, () => undefined);
+  }
+
+  @EventPattern('paid')
+  @WithLock('order')
+  async pay(_order: unknown): Promise<void> {}
+
+  @EventPattern('packed')
+  async pack(_order: unknown): Promise<void> {
     await this.locks.withLock('order', () => undefined);
   }
 
   @MessagePattern('cancel')
-  @WithLock('order')
+  @WithLock('order', { wait: 0 })
   async cancel(_order: unknown): Promise<void> {}
 
   @EventPattern('returned')
   @UseFilters(RetryElsewhere)
-  @WithLock('order')
+  @WithLock('order', { wait: 0 })
   async refund(_order: unknown): Promise<void> {}
 
   /** The answer comes some time after the release. */
@@ -199,7 +209,24 @@ describe('A microservice', () => {
     return { app, client: ClientProxyFactory.create(tcp) };
   }
 
-  it("warns once for each handler that drops an event, unless it has `onBusy: 'skip'`", async () => {
+  it.each(['paid', 'packed'])(
+    'lets the event %s wait for its key, because TCP delivers it only once',
+    async (pattern) => {
+      const { app, client } = await start();
+      const locks = app.get(LockManager);
+      const lock = await locks.acquire('order');
+      const counts = { waiting: 0, granted: 0 };
+      for (const event of ['waiting', 'granted'] as const) locks.on(event, () => void counts[event]++);
+      for (let count = 0; count < 6; count++) client.emit(pattern, {});
+      await eventually(() => expect(counts).toEqual({ waiting: 6, granted: 0 }));
+      await lock.release();
+      await eventually(() => expect(counts.granted).toBe(6));
+      await client.close();
+      await app.close();
+    },
+  );
+
+  it("logs and counts each event that a handler drops, unless it has `onBusy: 'skip'`", async () => {
     const { app, client } = await start();
     const lines: string[] = [];
     const allDropped = deferred();
@@ -215,18 +242,18 @@ describe('A microservice', () => {
     await client.close();
     await app.close();
     expect(lines.sort()).toEqual([
-      'debug: Dropped an event for Orders.bill',
-      'debug: Dropped an event for the handler of "shipped"',
-      'warn: Dropped an event for Orders.bill',
-      'warn: Dropped an event for the handler of "shipped"',
+      'error: Dropped an event for Orders.bill (1 so far)',
+      'error: Dropped an event for Orders.bill (2 so far)',
+      'error: Dropped an event for the handler of "shipped" (1 so far)',
+      'error: Dropped an event for the handler of "shipped" (2 so far)',
     ]);
   });
 
-  it('warns of a refused message only if no sender waits for it and no filter takes it', async () => {
+  it('logs a refused message only if no sender waits for it and no filter takes it', async () => {
     const { app, client } = await start();
     const warning = deferred<string>();
-    const warn = (line: unknown): unknown => String(line).startsWith('Dropped') && warning.resolve(String(line));
-    app.useLogger({ log: () => {}, error: () => {}, warn });
+    const error = (line: unknown): unknown => String(line).startsWith('Dropped') && warning.resolve(String(line));
+    app.useLogger({ log: () => {}, warn: () => {}, error });
     const lock = await app.get(LockManager).acquire('order');
     client.emit('returned', {});
     for (const pattern of ['cancel', 'shipped']) {
@@ -234,7 +261,7 @@ describe('A microservice', () => {
     }
     const early = await Promise.race([warning.promise, Promise.resolve('none')]);
     client.emit('cancel', {});
-    expect([early, await warning.promise]).toEqual(['none', expect.stringContaining('for Orders.cancel.')]);
+    expect([early, await warning.promise]).toEqual(['none', expect.stringContaining('for Orders.cancel ')]);
     await lock.release();
     await client.close();
     await app.close();

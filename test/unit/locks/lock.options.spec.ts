@@ -45,6 +45,7 @@ describe('toLockSettings', () => {
       ttlMs: 10_000,
       autoRenew: false,
       waitMs: 5000,
+      hasOwnWait: true,
       maxWaiting: 10,
       minHoldMs: 60_000,
       maxHoldMs: 7_200_000,

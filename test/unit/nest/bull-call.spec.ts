@@ -1,6 +1,7 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { Process } from '@nestjs/bull';
-import { FencingToken, LockBusyError, WithLock } from 'nestjs-fenced-lock';
+import { Logger } from '@nestjs/common';
+import { FencingToken, LockShutdownError, WithLock } from 'nestjs-fenced-lock';
 import { withLocks } from 'nestjs-fenced-lock/testing';
 import { manualLocks } from '../../support/locks/manual-locks.js';
 
@@ -27,7 +28,7 @@ class Bills {
 
 /** Bull passes its callback to each processor with two parameters, and ignores the promise. */
 function setUp() {
-  const { locks, runtime } = manualLocks();
+  const { locks, memory, runtime } = manualLocks();
   const bills = withLocks(new Bills(), locks);
   const done = jest.fn<Done>();
   const stateOfJob = async () => {
@@ -35,7 +36,7 @@ function setUp() {
     const [isBusy, isDone] = [await locks.isLocked('bill'), await locks.isDone('bill', 'send')];
     return { reports: done.mock.calls, isBusy, isDone };
   };
-  return { locks, bills, done, stateOfJob };
+  return { locks, memory, runtime, bills, done, stateOfJob };
 }
 
 describe('A locked processor that gets a callback from Bull', () => {
@@ -56,10 +57,23 @@ describe('A locked processor that gets a callback from Bull', () => {
     expect(await stateOfJob()).toEqual({ reports: [[null, 'number']], isBusy: false, isDone: true });
   });
 
-  it('fails its job while the key is busy, so that Bull can repeat it', async () => {
+  it('waits while the key is busy', async () => {
     const { locks, bills, done, stateOfJob } = setUp();
-    await using _ = await locks.acquire('bill');
+    const lock = await locks.acquire('bill');
+    void bills.withToken({}, done);
+    expect(await stateOfJob()).toMatchObject({ reports: [], isDone: false });
+    await lock.release();
+    expect(await stateOfJob()).toMatchObject({ reports: [[null, 'number']], isDone: true });
+  });
+
+  it('fails its job with an error in the log if a shutdown ends its wait', async () => {
+    using logged = jest.spyOn(Logger.prototype, 'error').mockReturnValue();
+    const { locks, memory, runtime, bills, done, stateOfJob } = setUp();
+    await memory.acquire('bill', 'another instance', 3_600_000);
     void bills.withCallback({}, done);
-    expect(await stateOfJob()).toMatchObject({ reports: [[expect.any(LockBusyError)]], isDone: false });
+    await stateOfJob();
+    await Promise.all([locks.shutdown(), runtime.advance(0)]);
+    expect(done.mock.calls).toEqual([[expect.any(LockShutdownError)]]);
+    expect(logged.mock.calls).toEqual([[expect.stringContaining('A job of Bills.withCallback has failed')]]);
   });
 });

@@ -336,12 +336,11 @@ describe('@WithLock when the key is busy', () => {
     }
   }
 
-  it("skips scheduled methods, event listeners and methods with onBusy 'skip', and rejects for all others", async () => {
+  it("skips scheduled methods and methods with onBusy 'skip', and rejects for plain methods", async () => {
     const service = made(Service);
     await using _ = await elsewhere.acquire('taken');
     await expect(service.tickBelow()).resolves.toBeUndefined();
     await expect(service.tickAbove()).resolves.toBeUndefined();
-    await expect(service.event()).resolves.toBeUndefined();
     await expect(service.skipping()).resolves.toBeUndefined();
     await expect(service.strictTick()).rejects.toThrow(LockBusyError);
     await expect(service.plain()).rejects.toThrow(LockBusyError);
@@ -368,7 +367,7 @@ describe('@WithLock when the key is busy', () => {
     await expect(service.skipping()).rejects.toMatchObject({ code: 'LOCK_SHUTDOWN' });
   });
 
-  it('skips scheduled methods while the store is unavailable, and rejects for event listeners and all others', async () => {
+  it('skips scheduled methods while the store is unavailable, and rejects for plain methods', async () => {
     class Handlers extends Service {
       @tick()
       @WithLock('key', { onBusy: 'throw' })
@@ -378,7 +377,7 @@ describe('@WithLock when the key is busy', () => {
     store.fail('acquire', 'reject');
     const service = withLocks(new Handlers(), new LockManager(store));
     await expect(service.tickAbove()).resolves.toBeUndefined();
-    for (const call of [service.throwingTick(), service.event(), service.skipping(), service.plain()]) {
+    for (const call of [service.throwingTick(), service.skipping(), service.plain()]) {
       await expect(call).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
     }
   });

@@ -8,7 +8,7 @@ import { onTestFinished } from '../../support/on-test-finished.js';
 
 @Processor('invoices')
 class Invoices extends WorkerHost {
-  @WithLock('customer', { onBusy: 'postpone' })
+  @WithLock('customer')
   async process(job: Job<{ fails?: true }>, _token?: string, _signal?: AbortSignal, @FencingToken() fence = 0) {
     if (job.data.fails) throw new RangeError(`attempt ${job.attemptsMade + 1}`);
     return { attemptsMade: job.attemptsMade, hasFence: fence > 0 };
@@ -17,7 +17,7 @@ class Invoices extends WorkerHost {
 
 @Processor('mails')
 class Mails extends WorkerHost {
-  @WithLock('customer')
+  @WithLock('customer', { onBusy: 'throw' })
   async process(): Promise<void> {}
 }
 
@@ -50,7 +50,7 @@ describe('TestLocks.processJob', () => {
     expect(await locks.processJob(invoices, job)).toEqual({ postponedMs: 500 });
   });
 
-  it('rejects if a processor without the option finds its key busy', async () => {
+  it("rejects if a processor with `onBusy: 'throw'` finds its key busy", async () => {
     const { locks, mails } = await setUp();
     await using _elsewhere = await locks.holdElsewhere('customer');
     await expect(locks.processJob(mails, {})).rejects.toThrow(LockBusyError);

@@ -312,7 +312,6 @@ describe('A message whose handler was refused', () => {
   });
 
   it.each([
-    { kind: 'an event', wantsAnswer: false, args: [{}], reports: 1 },
     { kind: 'a request', wantsAnswer: true, args: [{}], reports: 0 },
     { kind: 'a request whose handler gets the context', wantsAnswer: true, args: [{}, {}], reports: 1 },
     { kind: 'a request that is the message itself', wantsAnswer: true, args: [{ ack: jest.fn() }], reports: 1 },

@@ -1,0 +1,91 @@
+import { describeMethod } from '../locked-method.js';
+import { instancesOf, type NestModule } from './container.js';
+import { isEventEmitterModule } from './listeners.js';
+
+/*
+ * The places where Nest's packages call the handlers of the application, which need no `@WithLock` to call a locked
+ * service. If a version lacks such a place, only handlers with `@WithLock` are known.
+ */
+
+/** Makes one call of a handler. `name` is a function, because few calls need it. */
+export type RunHandler = (name: () => string, args: readonly unknown[], handler: () => unknown) => unknown;
+
+type Handler = (...args: unknown[]) => unknown;
+
+interface SubscribersLoader {
+  wrapFunctionInTryCatchBlocks(instance: object, name: string, args: unknown[], ...others: unknown[]): unknown;
+}
+
+/** For `@OnEvent`. */
+export function wrapListeners(modules: Iterable<NestModule>, run: RunHandler): void {
+  const instances = instancesOf([...modules].filter(isEventEmitterModule));
+  for (const loader of instances.filter(hasMembers<SubscribersLoader>('wrapFunctionInTryCatchBlocks'))) {
+    const callListener = loader.wrapFunctionInTryCatchBlocks.bind(loader);
+    loader.wrapFunctionInTryCatchBlocks = (instance, name, args, ...others) =>
+      run(
+        () => describeMethod(instance, name),
+        args,
+        () => callListener(instance, name, args, ...others),
+      );
+  }
+}
+
+interface EventBus {
+  /** Only sagas use it. */
+  commandBus: { execute: Handler };
+  readonly registerSagas: unknown;
+  /** Gets the wrapper of the provider, or before version 11 its instance. */
+  bind(handler: { readonly instance?: object }, ...others: unknown[]): unknown;
+}
+
+/** For `@EventsHandler` classes that are not request-scoped, and for the commands of sagas. Call it before the bootstrap. */
+export function wrapEventBuses(modules: Iterable<NestModule>, run: RunHandler): void {
+  const instances = instancesOf([...modules].filter(({ metatype }) => metatype.name === 'CqrsModule'));
+  for (const bus of instances.filter(hasMembers<EventBus>('commandBus', 'registerSagas', 'bind'))) {
+    const bind = bus.bind.bind(bus);
+    bus.commandBus = withWrappedMethod(bus.commandBus, 'execute', (_, ...call) => run(() => 'a saga', ...call));
+    bus.bind = (handler, ...others) => {
+      if ('handle' in handler) return bind(withWrappedMethod(handler, 'handle', run), ...others);
+      const get = (): unknown => handler.instance && withWrappedMethod(handler.instance, 'handle', run);
+      return bind(Object.create(handler, { instance: { get } }) as typeof handler, ...others);
+    };
+  }
+}
+
+interface BullExplorer {
+  readonly handleListener: unknown;
+  handleProcessor(instance: object, name: string, queue: { process: Handler }, ...others: unknown[]): unknown;
+}
+
+/** For `@Process` of `@nestjs/bull`. Must be called before `onModuleInit` of that package. */
+export function wrapBullProcessors(modules: Iterable<NestModule>, run: RunHandler): void {
+  const instances = instancesOf([...modules].filter(({ metatype }) => 'registerQueue' in metatype));
+  for (const explorer of instances.filter(hasMembers<BullExplorer>('handleProcessor', 'handleListener'))) {
+    const handleProcessor = explorer.handleProcessor.bind(explorer);
+    explorer.handleProcessor = (instance, name, queue, ...others) => {
+      const nameOf = (): string => describeMethod(instance, name);
+      // A Proxy keeps `length`, by which Bull decides whether the processor gets a callback.
+      const wrap = (argument: unknown): unknown =>
+        typeof argument === 'function'
+          ? new Proxy(argument, { apply: (...call) => run(nameOf, call[2], () => Reflect.apply(...call)) })
+          : argument;
+      const process: Handler = (...args) => queue.process(...args.map(wrap));
+      return handleProcessor(instance, name, withMethod(queue, 'process', process), ...others);
+    };
+  }
+}
+
+function withWrappedMethod<T extends object>(target: T, name: string, run: RunHandler): T {
+  const nameOf = (): string => describeMethod(target, name);
+  const methods = target as Record<string, Handler>;
+  return withMethod(target, name, (...args) => run(nameOf, args, () => methods[name]!(...args)));
+}
+
+/** Returns a stand-in for the package, so that the object stays as the application and its tests know it. */
+function withMethod<T extends object>(target: T, name: string, method: Handler): T {
+  return new Proxy(target, { get: (_, key) => (key === name ? method : Reflect.get(target, key)) });
+}
+
+function hasMembers<T>(...names: (keyof T & string)[]): (instance: object) => instance is T & object {
+  return (instance): instance is T & object => names.every((name) => name in instance);
+}
