@@ -23,7 +23,7 @@ export function reportDroppedCall(call: RouteCall, response: HttpResponse, error
   const state = response.clientState;
   if (state === 'accepting' || state === 'accepted') {
     logger.error(
-      `A call of ${call.instanceName} did not run, although its request was answered with 202. ${messageOf(error)}`,
+      `A call of ${call.instanceName} did not run, although its request was answered with ${response.sentStatus}. ${messageOf(error)}`,
     );
   } else if (response.hasStarted) {
     // A middleware such as `compression` ends the answer a moment later.
@@ -33,7 +33,10 @@ export function reportDroppedCall(call: RouteCall, response: HttpResponse, error
 
 /** For an Observable whose caller has unsubscribed before it got its lock. That caller answers a moment later. */
 export function reportCancelledCall(call: RouteCall, response: HttpResponse): void {
-  response.onEnd(() => warnIfAnswered(call, response, 'make it async, answer with 202 and set `wait`'));
+  response.onEnd(() => {
+    const status = response.clientState === 'accepted' ? '' : ', answer with 202';
+    warnIfAnswered(call, response, `make it async${status} and set \`wait\``);
+  });
 }
 
 function warnIfAnswered(call: RouteCall, response: HttpResponse, advice: string): void {

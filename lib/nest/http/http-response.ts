@@ -15,6 +15,7 @@ import { WorkOutcome, type ResponseParameters } from './work-outcome.js';
 /** Not an official status. Access logs show it for a client that has disconnected. */
 const CLIENT_CLOSED_REQUEST = 499;
 const ACCEPTED = 202;
+const FIRST_REDIRECT_STATUS = 300;
 
 const handledResponses = new WeakSet<ServerResponse>();
 
@@ -22,7 +23,7 @@ const handledResponses = new WeakSet<ServerResponse>();
  * What the client has got, from the handler or from other code.
  * - `pending`: nothing yet, or only a part.
  * - `cut off`: its connection has closed before the end.
- * - `accepting`, `accepted`: the start of an answer with 202, or all of it. The request will be handled later.
+ * - `accepting`, `accepted`: the start of an answer that promises the work, or all of it.
  * - `dismissed`: another whole answer that reports no error, such as a cached result or a redirect.
  * - `error`: a whole answer with an error status.
  */
@@ -59,9 +60,16 @@ export class HttpResponse {
 
   get clientState(): ClientState {
     const isWhole = this.response.writableEnded && !this.#hasClientLeft;
-    if (this.hasStarted && this.sentStatus === ACCEPTED) return isWhole ? 'accepted' : 'accepting';
+    if (this.hasStarted && this.#promisesWork) return isWhole ? 'accepted' : 'accepting';
     if (!isWhole) return this.#hasClientLeft ? 'cut off' : 'pending';
     return this.sentStatus < FIRST_ERROR_STATUS ? 'dismissed' : 'error';
+  }
+
+  /** A client that gets a success for a change doesn't ask again. For a read, it can be a substitute from a cache. */
+  get #promisesWork(): boolean {
+    const { method } = this.response.req;
+    const isRead = method === 'GET' || method === 'HEAD';
+    return isRead ? this.sentStatus === ACCEPTED : this.sentStatus < FIRST_REDIRECT_STATUS;
   }
 
   /** It can differ from `statusCode`, which Nest also sets after other code has answered. */
@@ -92,8 +100,8 @@ export class HttpResponse {
   }
 
   /**
-   * Aborts `controller` when the client disconnects or gets an error. Any other answer but 202 aborts it only if the call
-   * must wait, so that the call still gets a free key, as it does without `wait`.
+   * Aborts `controller` when the client disconnects or gets an error. If the client is `dismissed`, aborts it only if the
+   * call must wait, so that the call still gets a free key, as it does without `wait`.
    */
   watchWait(controller: AbortController): { readonly onMustWait: () => void; readonly stop: () => void } {
     const message = 'The client disconnected, or got an answer, while its request waited for a lock.';

@@ -1,5 +1,6 @@
 import { afterEach, describe, expect, it } from '@jest/globals';
 import {
+  All,
   Catch,
   Get,
   Res,
@@ -47,7 +48,7 @@ async function start(setup: Setup) {
     },
   };
   decorate(Events, 'receive', [
-    Get(),
+    All(),
     ...(isMiddleware ? [] : [UseInterceptors(interceptor ?? answering)]),
     WithLock('events', options),
     Reflect.metadata('design:returntype', isObservable ? Observable : Promise),
@@ -86,6 +87,30 @@ describe('A request that other code answers before it has its lock', () => {
     await waiting;
     await freeKey();
     expect([seen.runs, linesOfRoute()]).toEqual([1, []]);
+  });
+
+  it.each([
+    ['POST', 200, false, 1],
+    ['POST', 201, true, 1],
+    ['DELETE', 204, false, 1],
+    ['PUT', 299, true, 1],
+    ['POST', 303, false, 0],
+    ['HEAD', 200, false, 0],
+  ])('to a %s with %d (middleware: %s) runs %d times', async (method, status, isMiddleware, runs) => {
+    const { url, seen, freeKey, linesOfRoute } = await start({ status, isMiddleware });
+    const waiting = seen.waiting.promise;
+    expect(await answerOf(url, { method })).toBe(String(status));
+    await waiting;
+    await freeKey();
+    expect([seen.runs, linesOfRoute().length]).toEqual([runs, 1 - runs]);
+  });
+
+  it('is logged each time if it got 200 to a POST, and its wait is not enough', async () => {
+    const { url, freeKey, linesOfRoute } = await start({ status: 200, isMiddleware: true, options: { wait: '20ms' } });
+    for (let count = 0; count < 2; count++) await answerOf(url, { method: 'POST' });
+    await until(() => linesOfRoute().length === 2);
+    await freeKey();
+    expect(linesOfRoute()).toEqual(Array(2).fill(expect.stringMatching(/did not run, although .* 200\./)));
   });
 
   it.each(['20ms', 0])('is logged if it got 202, and its wait of %s is not enough', async (wait) => {
