@@ -1,7 +1,9 @@
 import { inspect } from 'node:util';
 import { LockOptionsError, type LockLostError } from '../../common/errors.js';
+import { parallelOption, semaphoreOf } from '../../common/lock-key.js';
 import { HeldLock, type LockSummary } from './held-lock.js';
 import { Lock } from '../lock.js';
+import type { LockSettings } from '../lock.options.js';
 
 /** Another handle of a lock that an outer call holds. The key is released when the last holder has ended. */
 export class ReentrantLock extends Lock {
@@ -10,9 +12,11 @@ export class ReentrantLock extends Lock {
   /** An object, so that a Proxy or a copy of this handle shares it. */
   private readonly state = { isReleased: false };
 
+  /** @param onComplete marks the work of this handle as done, if it has its own `once` */
   constructor(
     readonly outer: HeldLock,
     private readonly onRelease?: () => Promise<boolean>,
+    private readonly onComplete?: () => Promise<unknown>,
   ) {
     super();
     this.key = outer.key;
@@ -63,7 +67,7 @@ export class ReentrantLock extends Lock {
 
   async complete(): Promise<void> {
     this.assertHeld();
-    await this.outer.complete();
+    await (this.onComplete ? this.onComplete() : this.outer.complete());
   }
 
   async transfer(): Promise<never> {
@@ -93,4 +97,20 @@ export class ReentrantLock extends Lock {
 /** Unlike `held`, this is no check by the work, which a shutdown would answer with the loss of the lock. */
 export function isReleased(handle: Lock): boolean {
   return (handle instanceof HeldLock || handle instanceof ReentrantLock) && handle.isReleased;
+}
+
+/** Whether `handle` still holds one of the keys that a call asks for. */
+export function holdsAnyOf(handle: Lock, keys: readonly string[], { slots }: LockSettings): boolean {
+  const isRequested = (key: string): boolean => keys.includes(slots === undefined ? key : semaphoreOf(key));
+  return !isReleased(handle) && !handle.loss && handle.keys.some(isRequested);
+}
+
+/** Whether a call can run under `outer`, which has one of its keys. */
+export function isEnoughFor(outer: HeldLock, keys: readonly string[], settings: LockSettings): boolean {
+  // A lock with parallel holders is only enough for a call that allows the same ones.
+  const outerOption = parallelOption(outer);
+  if (outerOption !== undefined && outerOption !== parallelOption(settings)) return false;
+  // A marker names all keys of its lock.
+  if (settings.once !== undefined && keys.length !== outer.keys.length) return false;
+  return settings.slots !== undefined || keys.every((key) => outer.keys.includes(key));
 }

@@ -1,9 +1,16 @@
 import { Catch, type ArgumentsHost } from '@nestjs/common';
 import { LockBusyError, LockError, LockUnavailableError, originalOf } from '../../common/errors.js';
 import { toGraphQLResponse, toHttpException, toResponse, toSafeError } from './error-response.js';
-import { prependFilter, type FilterEntry } from '../internals/exception-filters.js';
+import { mapBuiltInAnswers, prependFilter, type FilterEntry } from '../internals/exception-filters.js';
 import { LockExceptionFilter } from './lock-exception.filter.js';
 import { currentDelivery } from '../messages/delivery.js';
+import {
+  AnsweredException,
+  answerOf,
+  catchSecondAnswer,
+  closeIfUnfinished,
+  logLateRefusal,
+} from './started-responses.js';
 
 /** An error to which a filter of the application responds. */
 class DelegatedError {
@@ -24,6 +31,7 @@ export class FallbackLockFilter extends LastLockFilter {
   constructor() {
     super();
     prependFilter(createDispatcher);
+    mapBuiltInAnswers(toBuiltInAnswer);
   }
 }
 
@@ -51,13 +59,22 @@ export function toEventStreamError(error: unknown): unknown {
   return toHttpException(toResponse(originalOf(error)));
 }
 
+/** The requests whose lock error is logged, and whose headers are set. */
+const preparedHosts = new WeakSet<ArgumentsHost>();
+
+/** Nest answers the original error itself if a filter only returns its error, and knows no status for a lock error. */
+function toBuiltInAnswer(error: unknown, host: ArgumentsHost): unknown {
+  if (!(error instanceof LockError) || toResponse(error).status === 500) return error;
+  if (!preparedHosts.has(host)) unregisteredFilter.catch(new DelegatedError(error), host);
+  return toHttpException(toResponse(error));
+}
+
 /** Returns a filter that chooses the filter for each lock error. */
 function createDispatcher(filters: readonly FilterEntry[]): FilterEntry {
   const fallback = filters.find(isFallback) ?? UNREGISTERED;
   const others = filters.filter((filter) => !isFallback(filter));
 
-  const func = (exception: unknown, host: ArgumentsHost): unknown => {
-    const error = exception as LockError;
+  const dispatch = (error: LockError, host: ArgumentsHost): unknown => {
     const type = host.getType<string>();
     // The refusal may come from a service that the handler of a message has called.
     const isRefusal = error instanceof LockBusyError || error instanceof LockUnavailableError;
@@ -67,7 +84,7 @@ function createDispatcher(filters: readonly FilterEntry[]): FilterEntry {
     const prefersApplication = type === 'http' || toResponse(error).status === 500;
     const first = findFilter(prefersApplication ? others : filters, error);
     if (first && namesLockError(first, error)) {
-      const result = callFilter(first, error, host);
+      const result = first.func(error, host);
       if (type === 'rpc' && first !== fallback) currentDelivery()?.filtered(result);
       return result;
     }
@@ -75,26 +92,27 @@ function createDispatcher(filters: readonly FilterEntry[]): FilterEntry {
     const filter = prefersApplication ? findFilter(others, safeError) : first;
     if (!filter) return fallback.func(error, host);
     fallback.func(new DelegatedError(error), host);
-    const result = callFilter(filter, safeError, host);
+    preparedHosts.add(host);
+    const result = filter.func(safeError, host);
     // Without a result, Nest would send the original error to the client.
     if (type === 'graphql' && result === undefined) throw safeError;
     return result;
   };
-  return { exceptionMetatypes: [LockError], func };
-}
 
-/** A refusal can come after an early answer. A filter that then answers again throws, which would end the process. */
-function callFilter(filter: FilterEntry, error: unknown, host: ArgumentsHost): unknown {
-  const response = host.getType() === 'http' ? host.getArgByIndex(1) : undefined;
-  if (!(response?.raw ?? response)?.writableEnded) return filter.func(error, host);
-  const ignoreSecondAnswer = (failure: unknown): void => {
-    if (!/^ERR_HTTP2?_HEADERS_SENT$/.test(Object(failure).code)) throw failure;
+  const func = (exception: unknown, host: ArgumentsHost): unknown => {
+    if (exception instanceof AnsweredException) return undefined;
+    const error = exception as LockError;
+    const answer = answerOf(host);
+    if (answer === 'none') return dispatch(error, host);
+    // Error monitoring must see a failure, and a filter may add its own ending to a stream.
+    if (toResponse(error).status === 500 || answer === 'broken off') {
+      return catchSecondAnswer(host, () => dispatch(error, host));
+    }
+    logLateRefusal(error, host);
+    closeIfUnfinished(host);
+    return fallback.func(new DelegatedError(error), host);
   };
-  try {
-    return Promise.resolve(filter.func(error, host)).catch(ignoreSecondAnswer);
-  } catch (failure) {
-    return ignoreSecondAnswer(failure);
-  }
+  return { exceptionMetatypes: [LockError, AnsweredException], func };
 }
 
 function isFallback({ exceptionMetatypes }: FilterEntry): boolean {

@@ -20,6 +20,7 @@ const droppedCalls = new OncePerMethod(logger);
 
 /** For a call that didn't get its lock, although its caller still waited for it. */
 export function reportDroppedCall(call: RouteCall, response: HttpResponse, error: unknown): void {
+  response.handlerWasRefused();
   const state = response.clientState;
   if (state === 'accepting' || state === 'accepted') {
     logger.error(

@@ -27,10 +27,10 @@ export function callForRequest(call: MethodCall, response: HttpResponse): Promis
         if (response.outcome.hasHandlerFailed(result)) leaveUndone(lock);
         if (!response.isStreamed(result)) return result;
         removeLimits ??= limitResponse(call, response, lock);
-        const streamed = new StreamedResult(call, lock, result);
+        const streamed = new StreamedResult(call, lock, result, locked);
         // Nest sends the response only when it has the result.
         resolve(streamed.value);
-        await response.waitForEnd();
+        if (await Promise.race([streamed.endedWithoutStream, response.waitForEnd()])) return undefined;
         removeLimits();
         return await streamed.responseEnded(response);
       } finally {
@@ -41,7 +41,8 @@ export function callForRequest(call: MethodCall, response: HttpResponse): Promis
       if (isServerSentEvents(call.handler)) response.skipEvents();
       else response.endSkipped();
     };
-    call.withLock(handle, undefined, onSkip).then(resolve, reject);
+    const locked: Promise<unknown> = call.withLock(handle, undefined, onSkip);
+    locked.then(resolve, reject);
   });
 }
 

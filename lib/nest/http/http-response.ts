@@ -4,9 +4,11 @@ import type { Server, ServerResponse } from 'node:http';
 import { isObservable } from 'rxjs';
 import { queueMicrotask } from '../../common/runtime.js';
 import type { LockManager } from '../../manager/lock-manager.js';
+import { AnsweredException, routeWasRefused } from '../errors/started-responses.js';
 import { markAsSkipped } from '../internals/event-streams.js';
 import { sentStatusOf } from '../internals/sent-status.js';
 import { FIRST_ERROR_STATUS } from './handler-status.js';
+import { InterceptorChain, type WaitingLock } from './interceptor-chain.js';
 import { markAsEndless } from './open-requests.js';
 import { destroyResponse, onResponseEnd, onResponseStart } from './response-events.js';
 import { isStream } from './streams.js';
@@ -77,6 +79,11 @@ export class HttpResponse {
     return sentStatusOf(this.response);
   }
 
+  /** Undefined if the route has none. */
+  interceptors<Kept extends WaitingLock>(): InterceptorChain<Kept> | undefined {
+    return InterceptorChain.of(this.response);
+  }
+
   get isDisconnected(): boolean {
     return this.response.destroyed || this.response.req.socket?.destroyed;
   }
@@ -94,6 +101,10 @@ export class HttpResponse {
     handledResponses.add(this.response);
   }
 
+  handlerWasRefused(): void {
+    routeWasRefused(this.response, this.isSentByHandler);
+  }
+
   /** Resolves when the response has been sent or has failed, or the client has disconnected. */
   waitForEnd(): Promise<void> {
     return new Promise((resolve) => this.onEnd(resolve));
@@ -105,7 +116,10 @@ export class HttpResponse {
    */
   watchWait(controller: AbortController): { readonly onMustWait: () => void; readonly stop: () => void } {
     const message = 'The client disconnected, or got an answer, while its request waited for a lock.';
-    const abort = (): void => controller.abort(new HttpException(message, CLIENT_CLOSED_REQUEST));
+    const abort = (): void => {
+      const Exception = this.hasStarted ? AnsweredException : HttpException;
+      controller.abort(new Exception(message, CLIENT_CLOSED_REQUEST));
+    };
     let mustWait = false;
     const onMustWait = (): void => {
       if (!mustWait && this.clientState === 'dismissed') queueMicrotask(abort);

@@ -7,6 +7,7 @@ import type { Lock } from '../../locks/lock.js';
 import { isServerSentEvents } from '../internals/handler-metadata.js';
 import { warnOfCancellation } from '../calls/cancellation-warnings.js';
 import type { HttpResponse } from './http-response.js';
+import { isStream } from './streams.js';
 import { logger } from '../call-logger.js';
 import type { MethodCall } from '../calls/method-call.js';
 import { ObservableWork } from '../calls/observable-work.js';
@@ -23,16 +24,22 @@ const missingSubscriptions = new OncePerMethod(logger);
 export class StreamedResult {
   /** What Nest gets in place of the result. */
   readonly value: unknown;
+  /** Settles if an Observable ends, and leaves nothing to send that needs the lock. */
+  readonly endedWithoutStream: Promise<boolean>;
+  #endWithoutStream!: (outcome: Promise<unknown>) => void;
   readonly #context = new AsyncResource('LockedResponse');
   readonly #isEventStream: boolean;
   #sentEvents: SentEvents = 'none';
   #work: ObservableWork | undefined;
 
+  /** @param locked settles when the caller may learn of the end */
   constructor(
     private readonly call: MethodCall,
     private readonly lock: Lock,
     result: unknown,
+    private readonly locked: Promise<unknown>,
   ) {
+    this.endedWithoutStream = new Promise<unknown>((resolve) => (this.#endWithoutStream = resolve)).then(() => true);
     this.#isEventStream = isServerSentEvents(call.handler);
     if (isObservable(result)) this.value = this.#bindObservable(result);
     else this.value = isAsyncGenerator(result) ? this.#bindGenerator(result) : result;
@@ -80,10 +87,20 @@ export class StreamedResult {
   #startWork(values: Observable<unknown>, subscriber: Subscriber<unknown>): void {
     this.#work = new ObservableWork(this.call, this.lock, subscriber);
     this.#work.start(() => values);
-    this.#work.outcome.then(
+    this.#endAfterRelease(this.#work.outcome).then(
       () => subscriber.complete(),
       (error: unknown) => subscriber.error(error),
     );
+  }
+
+  async #endAfterRelease(outcome: Promise<unknown>): Promise<unknown> {
+    const isStreamed = await outcome.then(isStream, () => false);
+    // A decorator above `@WithLock` can subscribe again.
+    if (isStreamed || this.call.handler !== this.call.method.wrapper) return outcome;
+    this.#endWithoutStream(outcome);
+    await Promise.allSettled([this.locked]);
+    await outcome;
+    return this.locked;
   }
 
   #forwardEvents(events: Observable<unknown>, subscriber: Subscriber<unknown>): Subscription {

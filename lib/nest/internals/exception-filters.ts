@@ -1,5 +1,5 @@
 import { Catch, type ArgumentsHost } from '@nestjs/common';
-import { ExternalContextCreator, type ModulesContainer } from '@nestjs/core';
+import { BaseExceptionFilter, ExternalContextCreator, type ModulesContainer } from '@nestjs/core';
 import { BaseExceptionFilterContext } from '@nestjs/core/exceptions/base-exception-filter-context.js';
 
 /** An exception filter, as Nest stores it for a handler. */
@@ -12,12 +12,14 @@ export interface FilterEntry {
 /** Receives the filters of a handler in the order in which Nest tries them. */
 type FilterFactory = (filters: readonly FilterEntry[]) => FilterEntry;
 
+type ErrorMapper = (error: unknown, host: ArgumentsHost) => unknown;
+
 interface FilterContext {
   createContext: (...args: unknown[]) => FilterEntry[];
   createConcreteContext?: (filters: object[]) => Partial<FilterEntry>[];
 }
 
-const installed = new WeakSet<FilterFactory>();
+const installed = new WeakSet<FilterFactory | ErrorMapper>();
 const prototype = BaseExceptionFilterContext.prototype as unknown as FilterContext;
 
 /** Whether Nest has the method to patch, and stores a filter as a `FilterEntry`. */
@@ -54,5 +56,15 @@ export function prependFilter(create: FilterFactory): void {
     const filters = createContext.apply(this, args);
     // Nest tries the last filter first.
     return [...filters, create([...filters].reverse())];
+  };
+}
+
+/** Passes each error through `map` before Nest's built-in filter answers an HTTP request with it. */
+export function mapBuiltInAnswers(map: ErrorMapper): void {
+  if (installed.has(map)) return;
+  installed.add(map);
+  const answer: (error: unknown, host: ArgumentsHost) => void = Reflect.get(BaseExceptionFilter.prototype, 'catch');
+  BaseExceptionFilter.prototype.catch = function (error: unknown, host: ArgumentsHost): void {
+    return answer.call(this, map(error, host), host);
   };
 }

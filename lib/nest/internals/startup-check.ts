@@ -21,6 +21,7 @@ import { isEventEmitterModule, LISTENER_METADATA } from './listeners.js';
 import { canFindMicroservices } from './microservices.js';
 import { isBullMqModule, PROCESSOR_METADATA } from './queue-workers.js';
 import { canAddRouteArguments } from './route-arguments.js';
+import { canMapInterceptors } from './route-interceptors.js';
 import { knowsResponseParameters } from './route-parameters.js';
 import { isSchedulerModule } from './scheduler.js';
 import { canFindPromises } from './subscriptions.js';
@@ -65,6 +66,11 @@ const REQUIREMENTS: readonly Requirement[] = [
     packageName: '@nestjs/core',
     effect: 'A locked route without `@Res()` fails if it returns a stream, and keeps waiting after a disconnect.',
     isMet: canAddRouteArguments,
+  },
+  {
+    packageName: '@nestjs/core',
+    effect: 'A locked route releases its lock before an interceptor has committed its work.',
+    isMet: canMapInterceptors,
   },
   {
     packageName: '@nestjs/core',

@@ -1,16 +1,7 @@
 import { afterEach, describe, expect, it } from '@jest/globals';
-import {
-  All,
-  Catch,
-  Get,
-  Res,
-  UseInterceptors,
-  type ArgumentsHost,
-  type ExceptionFilter,
-  type NestInterceptor,
-} from '@nestjs/common';
+import { All, Get, Res, UseInterceptors, type NestInterceptor } from '@nestjs/common';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
-import { LockBusyError, LockManager, MemoryStore, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
+import { LockManager, MemoryStore, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { FaultyStore } from 'nestjs-fenced-lock/testing';
 import { get } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -28,7 +19,6 @@ interface Setup {
   readonly isMiddleware?: boolean;
   readonly endsLater?: boolean;
   readonly interceptor?: NestInterceptor;
-  readonly filter?: ExceptionFilter;
 }
 
 /** Starts a route whose key is busy until `holder` is released. */
@@ -54,7 +44,6 @@ async function start(setup: Setup) {
     Reflect.metadata('design:returntype', isObservable ? Observable : Promise),
   ]);
   const application = await startRoutes(Events, {}, (app) => {
-    if (setup.filter) app.useGlobalFilters(setup.filter);
     if (!isMiddleware) return;
     app.use((_: unknown, response: any, next: () => void) => {
       if (endsLater) {
@@ -141,35 +130,6 @@ describe('A request that other code answers before it has its lock', () => {
     await until(() => linesOfRoute().length > 0);
     await freeKey();
     expect(linesOfRoute()).toEqual([expect.stringContaining(String(status))]);
-  });
-
-  it.each([
-    [202, [LockBusyError], false],
-    [200, [LockBusyError], true],
-    [202, [], true],
-    [200, [], false],
-  ])('is logged after a %d, and a filter for %p may answer again (async: %s)', async (status, types, isAsync) => {
-    const filtered = deferred();
-    let calls = 0;
-    const answer = (host: ArgumentsHost): void => {
-      calls++;
-      filtered.resolve();
-      host.switchToHttp().getResponse().status(429).json({});
-    };
-    @Catch(...types)
-    class Filter {
-      catch(_: unknown, host: ArgumentsHost): unknown {
-        return isAsync ? Promise.resolve(host).then(answer) : answer(host);
-      }
-    }
-    const setup = { status, isMiddleware: true, options: { wait: '20ms' }, filter: new Filter() } as const;
-    const { url, logs, freeKey, linesOfRoute } = await start(setup);
-    await answerOf(url);
-    await filtered.promise;
-    await until(() => linesOfRoute().length > 0);
-    await freeKey();
-    // An error that escapes is an unhandled rejection, or reaches the filters again and is logged.
-    expect([calls, logs]).toEqual([1, [expect.stringContaining(String(status))]]);
   });
 
   it('still runs if its key is free', async () => {

@@ -210,8 +210,9 @@ describe.each([
     await lock.release();
   };
 
-  it('is released before the response if the handler returns a plain value', async () => {
-    expect(await (await fetch(`${url}/plain`)).json()).toEqual({ isLocked: false });
+  it('is released after the interceptors, and before the response, if the handler returns a plain value', async () => {
+    expect(await (await fetch(`${url}/plain`)).json()).toEqual({ isLocked: true });
+    expect(await elsewhere.isLocked('plain')).toBe(false);
   });
 
   it.each(['slow', 'slow/awaited'])(

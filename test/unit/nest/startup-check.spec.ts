@@ -84,6 +84,7 @@ describe('The check of private members', () => {
   it.each([
     [InstanceWrapper.prototype, 'getStaticTransientInstances', /core is not supported\. .*`useFactory`/],
     [RouterExecutionContext.prototype, 'getMetadata', /core is not supported\. A locked route without/],
+    [RouterExecutionContext.prototype, 'create', /core is not supported\. A locked route releases/],
     [RouterResponseController.prototype, 'sse', /core is not supported\. An `@Sse\(\)` route/],
     [BaseExceptionFilterContext.prototype, 'createContext', /core is not supported\. A filter/],
     [BaseExceptionFilterContext.prototype, 'reflectCatchExceptions', /core is not supported\. A filter/],

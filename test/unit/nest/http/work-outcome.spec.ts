@@ -387,9 +387,11 @@ describe('A route that loses its lock', () => {
 describe('A route whose client leaves', () => {
   it('keeps its key for the promise of an Observable that its handler then resolves with', async () => {
     const [work, returned] = [deferred(), deferred()];
-    const handler = async ({ disconnect }: Scene) => {
+    const handler = async ({ disconnect, timeOut }: Scene) => {
       await disconnect();
       returned.resolve();
+      // The lock would also wait for the promise of the interceptor.
+      void work.promise.then(timeOut);
       return rx.from(work.promise);
     };
     // This interceptor stays subscribed, as older versions of Nest do.
