@@ -116,15 +116,3 @@ export function describeMissingPromise(name: string): string {
     'Let the @Cron method or `onTick` return the promise of its work, as in `onTick: () => this.billAll()`, and await each call.'
   );
 }
-
-export function describeSkipByHand(name: string, situation: string): string {
-  return `Skipped a call of ${name} that the scheduler has not made, and nothing repeats it. ${situation}`;
-}
-
-/** `onBusy: 'throw'` is no remedy: it would also fail the calls at startup, and the runs that another instance has taken. */
-export function describeBusyCallByHand(name: string, situation: string): string {
-  return (
-    `${describeSkipByHand(name, situation)} If any call of the method may be skipped like this, as at startup, set \`onBusy: 'skip'\`. ` +
-    'If the caller must get an error, let it call a second method that has the same lock key and no schedule.'
-  );
-}
