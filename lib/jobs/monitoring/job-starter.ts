@@ -6,6 +6,7 @@ import { IDLE_CHECK_MS } from '../schedule/job-periods.js';
 import { type Plan } from '../planning/job-planner.js';
 import { recordIdOf, type Obstacle } from '../record/job-record.js';
 import { blocked } from '../record/job-transitions.js';
+import { isKeptByJob } from '../running/own-min-hold.js';
 import type { JobRecords, KnownJob } from '../storage/job-records.js';
 
 /** If the last attempt hangs on this instance, another instance usually starts the run within 5 s. */
@@ -71,7 +72,8 @@ export class JobStarter {
     const hasHolder = (): boolean => [...this.ownJobs.activityOf(job).locks].some(({ loss }) => !loss);
     if (hasHolder()) return true;
     const key = JOB_KINDS[job.kind].isLoop ? undefined : job.key;
-    return (key !== undefined && (await this.context.store.inspect?.(key))?.locked === true) || hasHolder();
+    const state = key === undefined ? undefined : await this.context.store.inspect?.(key);
+    return (state?.locked === true && !(await isKeptByJob(this.context, job, key!, state))) || hasHolder();
   }
 
   #noteWait({ job }: OwnJob, due: NonNullable<Plan['due']>, reason: Obstacle['reason']): boolean {

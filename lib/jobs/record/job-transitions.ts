@@ -32,6 +32,7 @@ import {
   type EndState,
   type LoopEntry,
   type MethodEntry,
+  type MissCause,
   type TimeEntry,
   type UnstartedEntry,
 } from './time-entry.js';
@@ -193,7 +194,7 @@ export function withEntry(record: JobRecord, entry: TimeEntry, now: number): Job
 }
 
 /**
- * The store was unavailable at this time, and the method has not been called.
+ * The method has not been called for this time, because the store was unavailable, or other work had the key.
  * @param aliveUntil until when this instance tries again. Undefined if it has given up.
  */
 export function delayed(
@@ -202,10 +203,11 @@ export function delayed(
   time: number,
   aliveUntil: number | undefined,
   now: number,
+  cause: MissCause = 'unavailable',
 ): JobRecord {
   const entry = findTime(record, time) ?? newEntry(record, own, time, now);
   const change = { aliveUntil, at: Math.max(entry.at + 1, now) };
-  if (entry.type === 'unstarted') return withEntry(record, { ...entry, ...change, cause: 'unavailable' }, now);
+  if (entry.type === 'unstarted') return withEntry(record, { ...entry, ...change, cause }, now);
   const hasNotStarted = entry.state === 'lost' && entry.handovers === entry.executions;
   return hasNotStarted ? withEntry(record, { ...entry, ...change }, now) : record;
 }

@@ -53,18 +53,17 @@ export function describeEveryInstance(method: string): string {
   );
 }
 
+export function describeClaimedKey(job: string): string {
+  return (
+    `For each scheduled time, only one instance gets this key in the cron job ${quote(job)}. ` +
+    'If each instance must run this code, give the lock a positive `wait`, or `oncePerTick: false`.'
+  );
+}
+
 export function describeSecondCall(method: string, key: string): string {
   return (
     `A loop calls ${method} a second time with the same key ${quote(key)}. \`oncePerTick\` tells such calls apart only by their order, so if the instances or attempts make different calls, one is skipped and another runs twice. ` +
     'Give each piece of work its own key. Or put @WithLock and any `catchUp` on the job itself, and name the work of each call with `once` instead of `oncePerTick`.'
-  );
-}
-
-/** Leaves out the key, because it is made of arguments. */
-export function describeCollidingCalls(method: string, firstJob: string, secondJob: string): string {
-  return (
-    `The cron jobs ${quote(firstJob)} and ${quote(secondJob)} call ${method} with the same key and scheduled time, but with different arguments. \`oncePerTick\` takes both calls for the same work, and skips one of them. ` +
-    'If they do different work, put the argument that differs into the key. A changed key loses its completion markers, so deploy that between two runs.'
   );
 }
 
@@ -95,7 +94,7 @@ export function describeOmittedCall(
     return `${fact}\`catchUp\` repeats it if the job has attempts left. Without \`times: 'all'\`, it does so only until the next scheduled time.`;
   return (
     fact +
-    'If the method shares this key with other work, give its @WithLock a `wait` that is longer than that work. If an instance has crashed during the call, only `catchUp` starts it again.'
+    'If other work holds this key for more than a minute, give the @WithLock of the method a longer `wait`. If an instance has crashed during the call, only `catchUp` starts it again.'
   );
 }
 

@@ -52,6 +52,7 @@ export function toJob(
     kind: kind!,
     givenName: givenName && toVariant(givenName),
     options: method,
+    hasOwnWait: method.options.wait !== undefined,
     hasOwnMinHold: method.options.minHold !== undefined,
     hasOwnRememberFor: method.options.rememberFor !== undefined,
     isWrapped,

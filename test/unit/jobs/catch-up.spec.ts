@@ -72,8 +72,8 @@ describe('Without `catchUp`', () => {
     expect([starts, linesWith(PHRASES.missed).length]).toEqual([[], 1]);
   });
 
-  it('a run whose key stays taken by other work is reported within seconds', async () => {
-    await start(billing({}));
+  it('a run whose key stays taken by other work is reported within seconds with `wait: 0`', async () => {
+    await start(billing({ wait: 0 }));
     void world.operator.withLock('job:billing', {}, () => sleep(100_000));
     await pass(15_000);
     expect(linesWith(PHRASES.missed)).toHaveLength(1);

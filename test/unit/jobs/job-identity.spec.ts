@@ -88,29 +88,18 @@ describe('Jobs with the same class and method', () => {
 });
 
 describe('A warning', () => {
-  it.each([
-    [{}, 3],
-    [{ oncePerTick: false }, 0],
-  ])('names `oncePerTick` once on each instance whose job calls a service with %j', async (options, count) => {
-    await callService(options, ['a']);
-    expect([runs.length, linesWith('`oncePerTick: true`').length, linesWith('LockBusyError').length]).toEqual([
-      4,
-      count,
-      2,
-    ]);
-    expect(linesWith('`wait`').length > 0).toBe(count === 0);
-  });
-
-  it('names both time zones of instances that differ', async () => {
+  it('names both time zones of instances that start together', async () => {
     const { timeZone } = Intl.DateTimeFormat().resolvedOptions();
     onTestFinished(() => (process.env.TZ = timeZone));
     for (const zone of ['Europe/Berlin', 'UTC']) {
       process.env.TZ = zone;
       await start(job('Billing.bill', Cron(MONTHLY), WithLock('billing')));
-      await pass(1500);
+      await pass(500);
     }
+    await pass(1000);
     expect(linesWith('time zone')).toEqual([
       expect.stringMatching(/zone UTC, and another process has done so in Europe\/Berlin.*timeZone/),
+      expect.stringMatching(/zone Europe\/Berlin, and another process has done so in UTC.*timeZone/),
     ]);
   });
 });

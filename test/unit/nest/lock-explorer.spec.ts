@@ -321,7 +321,7 @@ describe('The warning about shared keys of scheduled methods', () => {
     ]);
   });
 
-  it('is not logged if each method says what happens while the key is taken, and none keeps the key', async () => {
+  it('is not logged if each method says what happens while the key is taken', async () => {
     class Rates {
       @Cron('0 3 * * *')
       @WithLock('rates', { wait: '1m' })
@@ -336,17 +336,16 @@ describe('The warning about shared keys of scheduled methods', () => {
       @WithLock('rates', { onBusy: 'skip' })
       async poll(): Promise<void> {}
     }
-    await expect(warningsOf(Rates)).resolves.toEqual([]);
-    await expect(warningsOf(Rates, Poller)).resolves.toEqual([expect.stringContaining('share the lock key')]);
+    await expect(warningsOf(Rates, Poller)).resolves.toEqual([]);
   });
 
   it('names only the methods that are skipped, and not one that waits', async () => {
     class Stock {
       @Cron('0 3 * * *')
-      @WithLock('stock', { wait: '1m' })
+      @WithLock('stock')
       async rebuild(): Promise<void> {}
 
-      @Cron('* * * * *')
+      @Interval(60_000)
       @WithLock('stock')
       async update(): Promise<void> {}
     }

@@ -56,7 +56,7 @@ describe('an application with locks', () => {
   it('skips the cron job while another instance runs it', async () => {
     const job = app.get(InvoiceJob);
     const elsewhere = await locks.holdElsewhere('job:invoices');
-    await job.send();
+    await locks.runScheduled('2030-01-01T00:00Z', () => job.send());
     expect(job.sent).toEqual([]);
     await elsewhere.release();
     await job.send();

@@ -39,6 +39,8 @@ const OBSTACLES = {
 export function explainIncomplete(job: ReportedJob): string {
   const { incomplete, hasJob, keyResult, hasUnnamedCalls = false } = job;
   const { attempts, retry, blockedBy, result, otherSchedule } = incomplete!;
+  if (retry === 'delayed' && incomplete!.cause === 'busy')
+    return 'it is delayed, because other work has its key. An instance waits for it until the next run is due.';
   if (retry === 'delayed')
     return 'it is delayed, because the lock store was unavailable or slow, or an instance was busy. An instance keeps trying to start it.';
   if (job.interruptions)

@@ -10,6 +10,20 @@ export function describeZones(name: string, text: string, zone: string, otherZon
   );
 }
 
+export function describeRefusedZone(
+  name: string,
+  text: string,
+  zone: string,
+  otherZone: string,
+  flags: string,
+): string {
+  return (
+    `this instance would run it (${text}) in ${zone}, and the lock store has it in ${otherZone}, so it would run once in each zone. ` +
+    'Add the `timeZone` in which it is meant to run to its @Cron. ' +
+    `To move it to ${zone} without that option, stop the other instances, and run \`${commandFor(name, flags)} --forget\`.`
+  );
+}
+
 /** The last run of a schedule that this instance does not have. */
 interface OtherRun {
   readonly time: number;

@@ -423,12 +423,3 @@ describe('A request for an earlier time', () => {
     expect(() => parseArguments(['jobs', NAME, ...flags.split(' ')])).toThrow(message);
   });
 });
-
-it.each(['busy', 'unavailable'])('A call by hand warns if it is skipped because the lock is %s', async (reason) => {
-  const Billing = job();
-  const { app, store } = await start(Billing);
-  if (reason === 'busy') await world.operator.acquire('billing', { autoRenew: false });
-  else store.fail('acquire', 'reject');
-  await Promise.all([app.get(Billing).bill(LAST_MONTH), pass(1000)]);
-  expect([started, world.lines]).toEqual([[], [expect.stringContaining(`Skipped a call of ${NAME}`)]]);
-});

@@ -175,7 +175,7 @@ describe('A missed time names its cause:', () => {
   });
 
   it('a taken key', async () => {
-    await start(job('Billing.bill', MONTHLY));
+    await start(jobClass('Billing.bill', [Cron(MONTHLY, UTC), WithLock('job:Billing.bill', { wait: 0 })], () => {}));
     await world.operator.acquire('job:Billing.bill', { ttl: 60, autoRenew: false });
     await pass(20_000);
     expect([await cause(), reports()]).toEqual(['busy', [expect.stringContaining('because its key was taken')]]);

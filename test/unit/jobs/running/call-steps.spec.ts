@@ -124,7 +124,7 @@ describe('A call that has found its key taken', () => {
   it('is reported as missing if only `minHold` keeps the key', async () => {
     await startLoop((bill) => bill('a').then(() => bill('b')));
     await world.operator.withLock('b', { minHold: '1h' }, () => undefined);
-    await pass(15_000);
+    await pass(75_000);
     expect([started, (await status()).incomplete?.result]).toEqual([['a'], 'missed']);
   });
 });

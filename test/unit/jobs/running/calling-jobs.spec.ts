@@ -44,8 +44,8 @@ const holdTenant = (ms: number) => void world.operator.withLock('tenant:2', {}, 
 describe('A loop over a method with `oncePerTick`', () => {
   it.each([{}, { once: 'january' }])('reports a key that other work has kept from running: %j', async (options) => {
     const { health } = await startLoop({ options });
-    holdTenant(11_000);
-    await pass(18_000);
+    holdTenant(71_000);
+    await pass(78_000);
     expect([billed.length, await incomplete()]).toEqual([TENANTS - 1, SOME_CALLS]);
     expect(await health()).toMatchObject({ status: 'degraded' });
     expect(linesWith(NAME)).toEqual([
@@ -64,7 +64,7 @@ describe('A loop over a method with `oncePerTick`', () => {
 
   it('ends the report when a later instance runs the key, also after its mark has expired', async () => {
     const schedule = '0 3 1 * *';
-    for (const lateMs of [0, 20_000]) await startLoop({ lateMs, schedule, options: { rememberFor: '2m' } });
+    for (const lateMs of [0, 20_000]) await startLoop({ lateMs, schedule, options: { rememberFor: '2m', wait: 0 } });
     holdTenant(11_000);
     await pass(20_000);
     expect(await incomplete()).toEqual(SOME_CALLS);

@@ -76,7 +76,7 @@ describe('A run that does not get its lock', () => {
   });
 
   it('is not promised any more if it finds its key taken after an outage', async () => {
-    const { store } = await start();
+    const { store } = await start({ wait: 0 });
     holdKey(12_000);
     store.fail('acquire', 'reject', 1);
     await pass(20_000);

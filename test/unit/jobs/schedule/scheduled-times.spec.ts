@@ -86,14 +86,14 @@ describe('A job with its own `once`', () => {
   });
 
   it.each([
-    ['other work for a moment', 11_000, {}, 'degraded'],
-    ['other work', 30_000, {}, 'degraded'],
-    ['the same work', 30_000, ONCE, 'up'],
+    ['other work for a moment', 11_000, {}, [hour(0)]],
+    ['other work', 30_000, {}, [hour(0)]],
+    ['the same work', 30_000, ONCE, []],
   ])('finds its key taken by %s', async (_, ms, options, expected) => {
     const { health } = await start(job());
     holdKey(ms, options);
     await pass(ms + 4000);
-    expect([runs, (await health()).status]).toEqual([[], expected]);
+    expect([runs, (await health()).status]).toEqual([expected, 'up']);
   });
 
   it('is not reported if its key is taken and its work is done', async () => {
@@ -126,7 +126,7 @@ describe('A method with `oncePerTick`', () => {
   }
 
   it.each([11_000, 20_000])('is reported within seconds if its first calls find the key taken (%i ms)', async (ms) => {
-    const { health } = await startCaller();
+    const { health } = await startCaller({ wait: 0 });
     for (const time of [hour(0), hour(1), hour(2)]) {
       await passUntil(time, -10_000);
       holdKey(ms);

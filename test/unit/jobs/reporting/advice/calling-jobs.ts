@@ -39,8 +39,8 @@ async function startLoop(options: WithLockDecoratorOptions = {}, shutdownTimeout
 
 async function holdTenantAt(ms: number): Promise<void> {
   await passUntil(ms - 1000);
-  void world.operator.withLock('tenant:b', {}, () => sleep(3000));
-  await pass(10_000);
+  void world.operator.withLock('tenant:b', {}, () => sleep(65_000));
+  await pass(72_000);
 }
 
 export function callingJobs(): void {
@@ -111,11 +111,11 @@ export function callingJobs(): void {
     it('--resolve and `wait`, after a call has found its key taken', async () => {
       const first = await startLoop();
       await holdTenantAt(0);
-      readLog('give its @WithLock a `wait`');
+      readLog('a longer `wait`');
       await Promise.all([first.billOne('b', DUE), pass(1000)]);
       await follow(readLog('only some of its calls'), '--resolve');
       await stopAll(first);
-      const second = await startLoop({ wait: '10s' });
+      const second = await startLoop({ wait: '2m' });
       await holdTenantAt(PERIOD_MS);
       expect(world.lines).toEqual([]);
       await expectEnd(second);
@@ -149,7 +149,7 @@ export function callingJobs(): void {
     it.each([
       [true, 1],
       [false, 2],
-    ])('`oncePerTick: %s`, if each instance runs the method', async (oncePerTick, expectedCalls) => {
+    ])('`oncePerTick: %s`, if each instance waits for the method in turn', async (oncePerTick, expectedCalls) => {
       let calls = 0;
       const startTwo = async (options: WithLockDecoratorOptions) => {
         const instances = [];
@@ -159,7 +159,7 @@ export function callingJobs(): void {
             await sleep(lateMs);
             await instance.app.get(Cache).warm();
           });
-          const instance = await world.start([Cache, Tasks]);
+          const instance = await world.start([Cache, Tasks], { defaults: { wait: 5 } });
           instances.push(instance);
         }
         return instances;

@@ -9,7 +9,6 @@ import {
   cronJob,
   EACH_MINUTE,
   expectEnd,
-  follow,
   PERIOD_MS,
   KEY,
   NAME,
@@ -25,7 +24,7 @@ const { start } = world;
 
 export function configuration(): void {
   describe('in the configuration:', () => {
-    it('a `timeZone`, if the zones of instances differ', async () => {
+    it('a `timeZone`, if instances in different zones start together', async () => {
       const { timeZone } = Intl.DateTimeFormat().resolvedOptions();
       onTestFinished(() => (process.env.TZ = timeZone));
       const startInBothZones = async (options = {}) => {
@@ -35,8 +34,9 @@ export function configuration(): void {
           // That is one minute after `DUE` in Kathmandu, and 15 minutes later in Kolkata.
           const decorators = [Cron('46 8 * * *', options), WithLock(KEY, { catchUp: '1d' })];
           instances.push(await start(jobClass(NAME, decorators, bill, PARAMETERS)));
-          await pass(1500);
+          await pass(500);
         }
+        await pass(1000);
         return instances;
       };
       const before = await startInBothZones();
@@ -58,25 +58,6 @@ export function configuration(): void {
       expect(world.lines).toEqual([]);
       await expectEnd(second);
       expect(work.done).toEqual(['0', '1', '2']);
-    });
-
-    it('an own key for each job', async () => {
-      const withKeys = (...keys: string[]) =>
-        keys.map((key, index) => {
-          const body = (time: Date, signal: AbortSignal) => bill(time, signal, 'ab'[index]);
-          return jobClass(`Task${index}.run`, [Cron(EACH_MINUTE, UTC), WithLock(key)], body, PARAMETERS);
-        });
-      const first = await start(withKeys(KEY, KEY));
-      await pass(2000);
-      readLog('give each method its own key');
-      await stopAll(first);
-      const second = await start(withKeys(KEY, 'other'));
-      await pass(200_000);
-      // With another key, it is another job.
-      expect(world.lines).toHaveLength(1);
-      await follow(readLog('Task1.run (billing)'), '--forget');
-      await expectEnd(second);
-      expect(work.done.slice(0, 4).sort()).toEqual(['0a', '0b', '1a', '1b']);
     });
 
     it('repairing a store that records no runs, and keeping the instance running', async () => {

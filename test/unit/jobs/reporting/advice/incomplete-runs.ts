@@ -66,7 +66,7 @@ const CAUSES: Record<string, () => Promise<Instance>> = {
     return second;
   },
   'its key was taken': async () => {
-    const instance = await start(cronJob(MONTHLY));
+    const instance = await start(cronJob(MONTHLY, { wait: 0 }));
     await world.operator.acquire(KEY, { ttl: 30, autoRenew: false });
     await pass(20_000);
     return instance;

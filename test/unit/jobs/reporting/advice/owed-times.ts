@@ -136,18 +136,4 @@ export function owedTimes(): void {
       expect(work.done).toEqual(['0']);
     });
   });
-
-  it("`onBusy: 'skip'` or a method without a schedule, after a call by hand was skipped", async () => {
-    await world.operator.acquire(KEY, { ttl: 5, autoRenew: false });
-    const call = async (Billing: ReturnType<typeof cronJob>) => {
-      const { app } = await start(Billing);
-      return Promise.all([app.get(Billing).bill(minutes(-20)), pass(500)]);
-    };
-    await call(cronJob(RARE));
-    readLog("`onBusy: 'skip'`");
-    world.lines.length = 0;
-    await call(cronJob(RARE, { onBusy: 'skip' }));
-    expect(world.lines).toEqual([]);
-    await expect(call(jobClass('Manual.bill', [WithLock(KEY)], () => undefined))).rejects.toThrow(PHRASES.holder);
-  });
 }
