@@ -8,12 +8,10 @@ import { Test } from '@nestjs/testing';
 import { graphql } from 'graphql';
 import { DistributedLockModule, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
 import { FaultyStore } from 'nestjs-fenced-lock/testing';
-import { AsyncResource } from 'node:async_hooks';
 import { firstValueFrom } from 'rxjs';
 import { freePort } from './free-port.js';
 
 const NEVER = { disabled: true };
-let callAgain: () => Promise<string>;
 
 @Controller()
 class SyncController {
@@ -21,7 +19,6 @@ class SyncController {
   @Cron('0 3 1 1 *', NEVER)
   @WithLock('sync')
   async route(): Promise<string> {
-    callAgain = AsyncResource.bind(() => this.route());
     return 'synced';
   }
 
@@ -89,11 +86,9 @@ describe('A scheduled method that is also a handler', () => {
 
   const post = async () => fetch(`${await app.getUrl()}/sync`, { method: 'POST' });
 
-  it('runs for a request, and skips a later call that it makes itself', async () => {
+  it('runs for a request', async () => {
     const response = await post();
     expect([response.status, await response.text()]).toEqual([201, 'synced']);
-    await using _ = await elsewhere.acquire('sync');
-    await expect(callAgain()).resolves.toBeUndefined();
   });
 
   it('gives each kind of client an error while its key is taken', async () => {
@@ -116,7 +111,7 @@ describe('A scheduled method that is also a handler', () => {
     expect((await post()).status).toBe(503);
   });
 
-  it('still skips the calls of the application, whose errors could stop its start', async () => {
+  it('gives that error to the calls of the application too', async () => {
     await using _ = await elsewhere.acquire('sync');
     const controller = app.get(SyncController);
     const calls = [
@@ -125,6 +120,6 @@ describe('A scheduled method that is also a handler', () => {
       app.get(SyncResolver).sync(),
       app.get(SyncProcessor).process(),
     ];
-    await expect(Promise.all(calls)).resolves.toEqual(calls.map(() => undefined));
+    expect(await Promise.allSettled(calls)).toMatchObject(calls.map(() => ({ reason: { code: 'LOCK_BUSY' } })));
   });
 });

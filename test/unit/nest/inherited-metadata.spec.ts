@@ -53,11 +53,14 @@ describe('A method whose decorator only inherits its schedule', () => {
     expect(await app.get(LockManager).jobs()).toMatchObject([{ name: 'Billing.bill', schedule: '0 * * * *' }]);
   });
 
-  it('keeps the key of an interval until its next run', async () => {
+  it('spaces the runs of an interval', async () => {
     jest.useFakeTimers({ doNotFake: ['nextTick', 'queueMicrotask', 'setImmediate'] });
     const app = await start(declare([Aspect, Interval(10_000), WithLock('billing')]));
     await jest.advanceTimersByTimeAsync(11_000);
-    expect([runs, await app.get(LockManager).tryAcquire('billing')]).toEqual([1, null]);
+    expect([runs, (await app.get(LockManager).inspect('billing')).lastDone]).toEqual([
+      1,
+      expect.stringContaining('every'),
+    ]);
   });
 
   it.each([
