@@ -11,7 +11,6 @@ import { CURRENT_VERSIONS, installLibraries } from './application.js';
 import { DATABASES, type Database } from './differential/databases.js';
 
 const LATE = 'after the end of its work';
-const OUTDATED = 'each entity that was loaded before';
 
 let server: PostgresServer;
 let database: Database;
@@ -86,8 +85,6 @@ describe('If a library renames a private member, guarded transactions commit, an
     ],
     ['postgres.js', /(?<=this\.)strings\b|(?<=\b(q|query|x|value)\.)strings\b/, 'postgres/', 'postgres', LATE],
     ['postgres.js', /(?<!Promise\.)\breject\b/, 'postgres/', 'postgres', LATE],
-    ['MikroORM', /\b__originalEntityData\b/, '@mikro-orm', '@mikro-orm/core', OUTDATED],
-    ['MikroORM', /\b__em\b/, '@mikro-orm', '@mikro-orm/core', OUTDATED],
     ['MikroORM', /\bgetExecutor\b/, '@mikro-orm', '@mikro-orm/core', LATE],
   ])('%s, %s', async (library, member, scope, packageName, effect) => {
     await rename(scope, member);
@@ -96,9 +93,4 @@ describe('If a library renames a private member, guarded transactions commit, an
     expect(warnings).toEqual([expect.stringContaining(start)]);
     expect(warnings[0]).toContain(effect);
   });
-});
-
-it('MikroORM gets no warning without `isManaged()`, which came with 6.0.2', async () => {
-  await rename('@mikro-orm', /\bisManaged\b/);
-  expect(await warningsOf('MikroORM')).toEqual([]);
 });

@@ -10,11 +10,9 @@ const warnings: string[] = [];
 process.on('warning', ({ name, message }) => name === 'LockOptionsWarning' && warnings.push(message));
 
 const client = await SUBJECTS[library!]!.open(createRequire(join(process.cwd(), 'package.json')), 'postgres', url!);
-const db = library === 'MikroORM' ? client.root.fork() : client.root;
-if (library === 'MikroORM') await db.findOne(client.Account, 1);
 for (const token of [1, 2]) {
   const update = `UPDATE account SET balance = ${token} WHERE id = 1`;
-  await fencedTransaction(db, { resource: 'account', token }, async (tx) => void (await client.query(tx, update)));
+  await fencedTransaction(client.root, { resource: 'account', token }, async (tx) => void (await client.query(tx, update)));
 }
 await client.close();
 await setImmediate();

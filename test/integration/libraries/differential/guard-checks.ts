@@ -1,5 +1,4 @@
 import { deepStrictEqual, equal, match, rejects } from 'node:assert/strict';
-import { AsyncResource } from 'node:async_hooks';
 import { setImmediate } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import { claimFence, fencedTransaction } from '../../../../lib/fencing/index.js';
@@ -138,252 +137,37 @@ const PRISMA_8_CHECKS: Record<string, Check> = {
   },
 };
 
-const prices = (account: any): number[] => account.items.getItems().map(({ price }: any) => price);
-
-const warnings: string[] = [];
-process.on('warning', ({ message }) => warnings.push(message));
-
 const MIKRO_ORM_CHECKS: Record<string, Check<MikroOrmClient>> = {
-  async 'gives the work what an earlier holder has changed, with the filters'({ root, Account }, database) {
+  async 'refuses a manager that has entities, and accepts its fork'({ root, Account }, database) {
     const em = root.fork();
-    const account = await em.findOneOrFail(Account, 1, { populate: ['items'] });
-    account.name = 'unsaved';
-    await database.run(`UPDATE account SET balance = 7, details = '{"a": 1}' WHERE id = 1;
-      UPDATE item SET deleted = true WHERE id = 1; UPDATE item SET price = 21 WHERE id = 3;
-      INSERT INTO item VALUES (4, 1, 40, false), (5, 1, 50, true)`);
-    await guarded(em, 1, () => {
-      deepStrictEqual(
-        [account.name, account.balance, { ...account.details }, prices(account)],
-        ['unsaved', 7, { a: 1 }, [21, 40]],
-      );
-      account.balance++;
+    const options = { populate: ['items'], populateWhere: { items: { price: 10 } } };
+    const charge = (account: any): void => {
+      for (const { price } of account.items) account.balance += price;
+    };
+    const earlier = await em.findOneOrFail(Account, 1, options);
+    await rejects(
+      guarded(em, 1, () => charge(earlier)),
+      { name: 'LockOptionsError', message: /`em\.fork\(\)`/ },
+    );
+    deepStrictEqual([earlier.balance, await balanceIn(database)], [100, 100]);
+    await guarded(em.fork(), 1, (tx) => tx.findOneOrFail(Account, 1, options).then(charge));
+    equal(await balanceIn(database), 110);
+  },
+
+  async 'lets a nested call join although the transaction has entities'({ root, Account }, database) {
+    await guarded(root.fork(), 1, async (tx) => {
+      const account = await tx.findOneOrFail(Account, 1);
+      for (const db of [tx, root]) await guarded(db, 1, () => account.balance++);
     });
-    const [{ name, balance }] = await database.run('SELECT name, balance FROM account WHERE id = 1');
-    deepStrictEqual([name, balance, (await database.run('SELECT id FROM item')).length], ['unsaved', 8, 5]);
+    equal(await balanceIn(database), 102);
   },
 
-  async 'follows an item that an earlier holder has moved, and deletes no orphan'({ root, Account, Item }, database) {
+  async 'gives a repeated claim no entity of a parallel call'({ root, Account, query, serializable }, database) {
     const em = root.fork();
-    const account = await em.findOneOrFail(Account, 1, { populate: ['items'] });
-    const item = await em.findOneOrFail(Item, 1);
-    await database.run('UPDATE item SET account_id = 2 WHERE id = 1');
-    await guarded(em, 1, () => deepStrictEqual([prices(account), item.account.name], [[20], 'two']));
-    deepStrictEqual(await database.run('SELECT account_id FROM item WHERE id = 1'), [{ account_id: 2 }]);
-  },
-
-  async 'gives the work the items that an earlier holder has added'({ root, Account, Item }, database) {
-    for (const strategy of ['joined', 'select-in']) {
-      await database.reset();
-      const em = root.fork();
-      const account = await em.findOneOrFail(Account, 1, { populate: ['items'], strategy });
-      await database.run('INSERT INTO item VALUES (4, 1, 40, false), (5, 1, 50, true)');
-      account.items.add(em.create(Item, { id: 9, price: 90, deleted: false }));
-      // A call that doesn't use the collection must not make it count as current.
-      await guarded(em, 1, () => undefined);
-      deepStrictEqual(prices(account), [10, 20, 90]);
-      deepStrictEqual(await guarded(em, 1, () => prices(account)), [10, 20, 40, 90]);
-      equal((await database.run('SELECT id FROM item WHERE account_id = 1')).length, 6);
-    }
-  },
-
-  async 'warns once if it adds rows that a condition may have left out (postgres)'({ root, Account }) {
-    const options = { populate: ['items'], strategy: 'joined', populateWhere: { items: { price: 10 } } };
-    const em = root.fork();
-    const account = await em.findOneOrFail(Account, 1, options);
-    deepStrictEqual(await guarded(em, 1, () => prices(account)), [10, 20]);
-    await setImmediate();
-    equal(warnings.filter((text) => /Account\.items.*repeat the query with that condition/.test(text)).length, 1);
-    deepStrictEqual(await guarded(em, 1, (tx) => tx.findOne(Account, 1, options).then(prices)), [10]);
-  },
-
-  async 'asks the work to load a collection with a known condition again'({ root, Account }) {
-    const em = root.fork();
-    const options = { populate: ['items'], strategy: 'select-in', populateWhere: { items: { price: 10 } } };
-    const account = await em.findOneOrFail(Account, 1, options);
-    await guarded(em, 1, () => undefined);
-    await rejects(
-      guarded(em, 1, () => prices(account)),
-      /Account\.items.*await collection\.load\(\)/,
-    );
-    deepStrictEqual(prices(account), [10]);
-    deepStrictEqual(await guarded(em, 1, () => account.items.load().then(() => prices(account))), [10, 20]);
-  },
-
-  async 'loses no update of an earlier call under the same lock'({ root, Account }, database) {
-    const add =
-      (amount: number): Work =>
-      async (tx) =>
-        void ((await tx.findOneOrFail(Account, 1)).balance += amount);
-    const addNatively = async (tx: any): Promise<unknown> =>
-      tx.nativeUpdate(Account, 1, { balance: (await tx.findOneOrFail(Account, 1)).balance + 100 });
-    const em = root.fork();
-    await guarded(em, 1, addNatively);
-    await guarded(em, 1, add(1));
-    await guarded(em.fork(), 1, add(1000));
-    await guarded(em, 1, add(1));
-    await guarded(em, 1, (tx) => addNatively(tx).then(() => guarded(tx, 1, add(1))));
-    equal(await balanceIn(database), 1303);
-  },
-
-  async 'updates an entity under the same lock, however the work queries it'({ root, Account, Item }, database) {
-    const queries: Record<string, (tx: any, account: any, item: any) => Promise<unknown>> = {
-      findOne: (tx) => tx.findOne(Account, 1),
-      find: (tx) => tx.find(Account, { id: 1 }),
-      'the injected repository': () => root.getRepository(Account).findOne(1),
-      'a query builder': () => root.createQueryBuilder(Account).where({ id: 1 }).getResultList(),
-      'a savepoint': (tx) => tx.transactional((nested: any) => nested.findOne(Account, 1)),
-      'a relation': (tx) => tx.findOne(Item, 1, { populate: ['account'] }),
-      populate: (tx, _account, item) => tx.populate(item, ['account']),
-      'a reference': (_tx, account) => account.__helper.toReference().load(),
-      'parallel queries': (tx) => Promise.race([tx.findOne(Account, 1), tx.findOne(Account, 1)]),
-    };
-    for (const [name, query] of Object.entries(queries)) {
-      await database.run(`UPDATE account SET name = 'one', balance = 100, details = '[]' WHERE id = 1`);
-      const em = root.fork();
-      const item = await guarded(em, 1, (tx) => tx.findOneOrFail(Item, 1, { populate: ['account'] }));
-      const { account } = item;
-      account.__helper.toReference();
-      // The query builder of MikroORM overwrites unsaved changes.
-      if (name === 'a query builder') await database.run(`UPDATE account SET name = 'unsaved' WHERE id = 1`);
-      else account.name = 'unsaved';
-      await database.run('UPDATE account SET balance = 7, details = NULL WHERE id = 1');
-      await guarded(em, 1, async (tx) => {
-        await query(tx, account, item);
-        deepStrictEqual([name, account.name, account.balance++, account.details], [name, 'unsaved', 7, null]);
-      });
-      const [saved] = await database.run('SELECT name, balance FROM account WHERE id = 1');
-      deepStrictEqual([name, saved.name, saved.balance], [name, 'unsaved', 8]);
-    }
-  },
-
-  async 'updates a collection under the same lock, however the work queries it'({ root, Account }, database) {
-    const queries: Record<string, (tx: any, account: any) => Promise<unknown>> = {
-      findOne: (tx) => tx.findOne(Account, 1, { populate: ['items'] }),
-      joined: (tx) => tx.find(Account, {}, { populate: ['items'], strategy: 'joined' }),
-      'select-in': (tx) => tx.find(Account, {}, { populate: ['items'], strategy: 'select-in' }),
-      populate: (tx, account) => tx.populate(account, ['*']),
-      loadItems: (_tx, account) => account.items.loadItems(),
-    };
-    for (const [name, query] of Object.entries(queries)) {
-      await database.reset();
-      const em = root.fork();
-      const account = await guarded(em, 1, (tx) => tx.findOneOrFail(Account, 1, { populate: ['items'] }));
-      await database.run(`UPDATE item SET account_id = 2 WHERE id = 1; UPDATE item SET price = 21 WHERE id = 3;
-        INSERT INTO item VALUES (4, 1, 40, false), (5, 1, 50, false)`);
-      const before = await database.rows();
-      await guarded(em, 1, async (tx) => {
-        equal(await account.items.loadCount(), 3);
-        await query(tx, account);
-        deepStrictEqual([name, prices(account)], [name, [21, 40, 50]]);
-      });
-      deepStrictEqual([name, await database.rows()], [name, before]);
-    }
-  },
-
-  async 'finds no entity that was deleted under the same lock'({ root, Account, Item }, database) {
-    const em = root.fork();
-    const item = await guarded(em, 1, (tx) => tx.findOneOrFail(Item, 1, { populate: ['account'] }));
-    await database.run('UPDATE item SET account_id = 2; DELETE FROM account WHERE id = 1');
-    const before = await database.rows();
-    await guarded(em, 1, (tx) =>
-      tx.transactional(async (nested: any) => equal(await nested.findOne(Account, 1), null)),
-    );
-    deepStrictEqual([item.account.id, await database.rows()], [2, before]);
-  },
-
-  async 'reads only the entities that each call of a long job queries (postgres)'({ root, Item }, database) {
-    await database.run('INSERT INTO item SELECT generate_series(11, 40), 2, 0, false');
-    const em = root.fork();
-    const items = await guarded(em, 1, (tx) => tx.find(Item, { account: 2 }));
-    const before = await database.rowsRead();
-    for (const { id } of items) await guarded(em, 1, (tx) => tx.findOneOrFail(Item, id));
-    equal((await database.rowsRead()) - before, items.length);
-  },
-
-  async 'reloads again for another lock'({ root, Account }, database) {
-    const em = root.fork();
-    const account = await guarded(em, 1, (tx) => tx.findOneOrFail(Account, 1));
-    await database.run(set(7));
-    equal(await guarded(em, 3, () => account.balance), 7);
-  },
-
-  async 'lets no later flush save the work of a failed call'({ root, Account, Item }, database) {
-    await database.run(`UPDATE account SET details = '{"tags": ["a"]}' WHERE id = 1`);
-    const before = await database.rows();
-    for (const flushes of [false, true]) {
-      const em = root.fork();
-      const account = await em.findOneOrFail(Account, 1, { populate: ['items'] });
-      const other = await em.findOneOrFail(Account, 2);
-      const call = guarded(em, 1, async (tx) => {
-        account.balance = 0;
-        account.details.tags.push('b');
-        account.items.remove(account.items[0]);
-        await other.items.load();
-        other.items.add(tx.create(Item, { id: 9, price: 1, deleted: false }));
-        if (flushes) await tx.flush();
-        throw FAILURE;
-      });
-      await rejects(call, FAILURE);
-      await em.flush();
-      await guarded(em, 1, () => undefined, 'account:2');
-      deepStrictEqual(await database.rows(), before);
-      deepStrictEqual([account.balance, prices(account)], [100, [10, 20]]);
-    }
-  },
-
-  async 'saves the work if the same entities repeat a failed call'({ root, Account }, database) {
-    const em = root.fork();
-    const account = await em.findOneOrFail(Account, 1, { populate: ['items'] });
-    const work = async (tx: any): Promise<void> => {
-      account.balance += 5;
-      account.items.remove(account.items[0]);
-      await tx.flush();
-    };
-    await rejects(
-      guarded(em, 1, (tx) => work(tx).then(() => Promise.reject(FAILURE))),
-      FAILURE,
-    );
-    await guarded(em, 1, work);
-    deepStrictEqual(
-      [await balanceIn(database), await database.run('SELECT id FROM item ORDER BY id')],
-      [105, [{ id: 2 }, { id: 3 }]],
-    );
-  },
-
-  async 'refuses to overwrite a later holder with a change from before a failed call'(
-    { root, Account, query },
-    database,
-  ) {
-    const em = root.fork();
-    const account = await em.findOneOrFail(Account, 1);
-    account.balance = 0;
-    await guarded(root, 2, (tx) => query(tx, set(7)));
-    await rejects(
-      guarded(em, 1, () => undefined),
-      { name: 'StaleTokenError' },
-    );
-    await rejects(
-      guarded(em, 1, () => undefined, 'account:2'),
-      /em\.refresh\(entity\)/,
-    );
-    await em.refresh(account);
-    await guarded(em, 1, () => undefined, 'account:2');
-    equal(await balanceIn(database), 7);
-  },
-
-  async 'keeps parallel calls from saving or undoing the changes of each other'({ root, Account }, database) {
-    const em = root.fork();
-    const [one, two] = await em.find(Account, [1, 2], { orderBy: { id: 'asc' } });
-    const start = AsyncResource.bind((account: any, work: Work) => {
-      const change: Work = (tx) => {
-        account.balance = 0;
-        return work(tx);
-      };
-      return guarded(em, 1, change, `account:${account.id}`);
-    });
-    const failing = start(one, (tx) => tx.execute('SELECT 1').then(() => Promise.reject(FAILURE)));
-    await Promise.all([rejects(failing, FAILURE), start(two, () => undefined)]);
-    deepStrictEqual([await balanceIn(database), await balanceIn(database, 2)], [100, 0]);
+    const add: Work = async (tx) => query(tx, set((await tx.findOneOrFail(Account, 1)).balance + 1));
+    const options = { isolationLevel: serializable };
+    await Promise.all([1, 2, 3].map(() => fencedTransaction(em, { resource: 'a', token: 1 }, add, options)));
+    equal(await balanceIn(database), 103);
   },
 };
 
