@@ -8,6 +8,7 @@ import { requireTransaction, type SqlDialect, type SqlSession } from './sql-sess
 const UNDEFINED_TABLE = ['42P01', 'ER_NO_SUCH_TABLE', '1146'];
 /** PostgreSQL has no transaction for a savepoint, or MySQL has not kept the savepoint. */
 const NO_TRANSACTION = ['25P01', '1305'];
+export const SAVEPOINT_PROBE: readonly string[] = ['SAVEPOINT fence_probe', 'RELEASE SAVEPOINT fence_probe'];
 
 export async function claimInSql(session: SqlSession, claim: Claim): Promise<void> {
   if (session.mayLackTransaction) requireTransaction(await isInTransaction(session), 'fencedTransaction()');
@@ -22,10 +23,9 @@ export async function claimInSql(session: SqlSession, claim: Claim): Promise<voi
   }
 }
 
-async function isInTransaction(session: SqlSession): Promise<boolean> {
+export async function isInTransaction(session: SqlSession): Promise<boolean> {
   try {
-    await session.run('SAVEPOINT fence_probe', [], false);
-    await session.run('RELEASE SAVEPOINT fence_probe', [], false);
+    for (const statement of SAVEPOINT_PROBE) await session.run(statement, [], false);
     return true;
   } catch (error) {
     if (hasCode(error, ...NO_TRANSACTION)) return false;

@@ -61,10 +61,13 @@ async function transaction(db: any, run: (guard: Guard) => Promise<void>, option
   let removeListener: (() => void) | undefined;
   try {
     await db.transaction((tx: any) => {
-      if (isPgClient(tx.session?.client)) removeListener = ignoreConnectionErrors(tx.session.client);
+      const connection = isPgClient(tx.session?.client) ? tx.session.client : undefined;
+      if (connection) removeListener = ignoreConnectionErrors(connection);
       const patches = checkPatches(tx);
       const connect = (gate: StatementGate): object => (tx.session ? handleOf(tx, gate) : tx);
-      return run(new SqlGuard({ session: sessionOf(tx), handle: db, patches, sessionOfWork: sessionOf, connect }));
+      return run(
+        new SqlGuard({ session: sessionOf(tx), handle: db, connection, patches, sessionOfWork: sessionOf, connect }),
+      );
     }, ifAny(options));
   } finally {
     removeListener?.();

@@ -38,7 +38,8 @@ function createGuard(db: object, trx: any): Guard {
 export function routeKnex(trx: any, gate: StatementGate, patches: PatchCheck): object {
   patches.requireMethods(trx.client, ['transaction']);
   const query = gate.shared((call, args) => {
-    const [, statement] = args;
+    const [connection, statement] = args;
+    gate.watch(connection);
     // The own `COMMIT` and `ROLLBACK` of Knex are plain text. They must not fail, because Knex would return the
     // connection with its open transaction. After them, it refuses further queries itself.
     return typeof statement === 'string' ? call(args) : gate.send(statement, () => call(args));

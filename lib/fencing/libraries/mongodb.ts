@@ -90,7 +90,7 @@ class MongoGuard implements Guard {
     };
     // The driver refuses each operation in a session that has ended. The session itself continues in the next attempt.
     this.tx = createHandle(session, forMethods(['commitTransaction', 'abortTransaction', 'endSession'], refuse), {
-      hasEnded: () => this.#isClosed || session.hasEnded,
+      hasEnded: () => this.#isClosed || session.hasEnded || !session.inTransaction(),
     });
   }
 

@@ -3,6 +3,7 @@ import { claimInSql } from '../sql-claim.js';
 import { requireTransaction, type SqlSession } from '../sql-session.js';
 import type { Database, Guard, LibraryOptions } from '../transactions/database.js';
 import { createHandle, forMethods } from '../transactions/interceptors.js';
+import { statusOfResult } from '../transactions/server-status.js';
 import { SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
 import { isolationClause, unsupportedDatabase, type Library } from './library.js';
@@ -18,9 +19,6 @@ export interface MysqlConnection {
 export interface MysqlPool<Connection extends MysqlConnection = MysqlConnection> {
   getConnection(): Promise<Connection>;
 }
-
-/** A bit of the status that the server returns for a write. */
-const IN_TRANSACTION = 1;
 
 export const mysql2: Library = {
   recognizes: (db) => hasMethods(db, 'escapeId'),
@@ -50,9 +48,8 @@ function sessionOfGivenConnection(connection: MysqlConnection): SqlSession {
   return {
     dialect: 'mysql',
     async run(sql, params) {
-      const result: any = await connection.query(sql, params);
-      const status: number = result?.[0]?.serverStatus ?? IN_TRANSACTION;
-      requireTransaction(status & IN_TRANSACTION, 'connection.beginTransaction()');
+      const result: unknown = await connection.query(sql, params);
+      requireTransaction(statusOfResult(result) ?? true, 'connection.beginTransaction()');
       return result;
     },
   };

@@ -5,6 +5,7 @@ import { dialectOf, forDriver, requireTransaction, type SqlSession } from '../sq
 import { FailedCommit, type Guard, type LibraryOptions } from '../transactions/database.js';
 import { intercept, type Interceptor } from '../transactions/interceptors.js';
 import { PatchCheck, type Explanation } from '../transactions/patch-check.js';
+import { preparedProbeOf } from '../transactions/server-status.js';
 import { isMissingMark, SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
 import { ifAny, sqlClaim, type Library } from './library.js';
@@ -60,7 +61,8 @@ function transaction(db: any, run: (guard: Guard) => Promise<void>, options: Lib
       return tx;
     };
     const rollbackCodes = [...MYSQL_ROLLBACKS, WRITE_CONFLICT];
-    return run(new Class({ session: sessionOf(tx), handle: db, patches, connect, rollbackCodes }));
+    const session = sessionOf(tx);
+    return run(new Class({ session, handle: db, patches, connect, rollbackCodes, probe: preparedProbeOf(session) }));
   };
   // Prisma prepares each statement, and MySQL can't prepare `SAVEPOINT`. A nested transaction of Prisma has one.
   const callback = (tx: any): Promise<void> =>

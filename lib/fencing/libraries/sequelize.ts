@@ -45,6 +45,7 @@ async function guard(transaction: any, run: (guard: Guard) => Promise<void>): Pr
     // Sequelize finishes a transaction before it commits or rolls back, and then refuses its queries itself. After a
     // deadlock, it does that at once, and the connection can already belong to other code.
     const send = gate.shared((call, args) => (transaction.finished ? call(args) : gate.asynchronous(call, args)));
+    gate.watch(transaction.connection);
     restore = intercept(transaction.connection, forMethods(['query', 'execute', 'all', 'run'], send));
     return transaction;
   };

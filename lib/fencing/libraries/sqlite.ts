@@ -3,6 +3,7 @@ import { requireTransaction, type SqliteDatabase, type SqlSession } from '../sql
 import type { Database, Guard } from '../transactions/database.js';
 import { openCalls } from '../transactions/guarded-transaction.js';
 import { createHandle, forMethods, type Interceptor } from '../transactions/interceptors.js';
+import { statusOfConnection } from '../transactions/server-status.js';
 import { SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
 import { allowOnly, sqlClaim, type Library } from './library.js';
@@ -24,7 +25,12 @@ export function openSqlite(
   toTransaction: (handle: SqliteDatabase) => object,
 ): Database {
   const createGuard = (): Guard =>
-    new SqlGuard({ session: sessionOf(db), handle: db, connect: (gate) => toTransaction(handleOf(db, gate)) });
+    new SqlGuard({
+      session: sessionOf(db),
+      handle: db,
+      connection: db,
+      connect: (gate) => toTransaction(handleOf(db, gate)),
+    });
   return {
     handle: main,
     pool: db,
@@ -44,7 +50,8 @@ function sessionOf(db: any): SqlSession {
 function handleOf(db: SqliteDatabase, gate: StatementGate): SqliteDatabase {
   const runPrepared: Interceptor = (call, args) => {
     // An application may keep a prepared statement for its later guarded transactions.
-    if (!gate.isClosed || !openCalls().some(({ transaction }) => transaction.database.pool === db)) gate.check();
+    const isInLaterOne = gate.isClosed && openCalls().some(({ transaction }) => transaction.database.pool === db);
+    if (!isInLaterOne || statusOfConnection(db) === false) gate.check();
     return call(args);
   };
   const methods = forMethods(['run', 'get', 'all', 'iterate', 'values'], runPrepared);

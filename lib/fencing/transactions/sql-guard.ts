@@ -5,6 +5,7 @@ import { evaluate } from '../sql-dialects.js';
 import type { SqlSession } from '../sql-session.js';
 import type { Failure, Guard } from './database.js';
 import type { PatchCheck } from './patch-check.js';
+import { probeOf, type Probe } from './server-status.js';
 import { ONLY_THE_GUARD_MAY_END, StatementGate } from './statement-gate.js';
 
 const MARK = 'fence_claimed';
@@ -48,6 +49,10 @@ export interface SqlGuardOptions {
   isEndedByWork?(error: unknown): boolean;
   /** Replaces the default of `StatementGate`. */
   readonly rollbackCodes?: readonly string[];
+  /** Replaces the usual probe of the database. */
+  readonly probe?: Probe | undefined;
+  /** The connection of the driver, which may have the status of the transaction. */
+  readonly connection?: unknown;
 }
 
 /** Guards a transaction in an SQL database. */
@@ -57,7 +62,9 @@ export class SqlGuard implements Guard {
   #mark: Mark | undefined;
 
   constructor(private readonly options: SqlGuardOptions) {
-    this.gate = new StatementGate(options.session.dialect, options.rollbackCodes);
+    const { session, rollbackCodes, probe = probeOf(session) } = options;
+    this.gate = new StatementGate(session.dialect, rollbackCodes, probe);
+    this.gate.watch(options.connection);
     this.tx = options.connect(this.gate);
   }
 

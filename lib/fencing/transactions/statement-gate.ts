@@ -1,31 +1,24 @@
 import { EventEmitter } from 'node:events';
+import { AsyncVariable } from '../../common/async-variable.js';
 import { LockOptionsError } from '../../common/errors.js';
 import { hasCode, IN_FAILED_TRANSACTION, MYSQL_ROLLBACKS } from '../database-errors.js';
 import type { SqlDialect } from '../sql-session.js';
 import type { Failure } from './database.js';
 import type { Interceptor } from './interceptors.js';
-
-const LEADING_COMMENTS = /^(?:\s+|--.*|\/\*[^]*?\*\/)/;
-const ENDING = /^(?:COMMIT|END|ABORT|ROLLBACK(?![^;]*\bTO\b))\b/i;
-/** MySQL commits before these statements, unless they are about a temporary table. */
-const IMPLICIT_COMMIT =
-  /^(?:BEGIN(?!\s+NOT\b)|START\s+TRANSACTION|ALTER|RENAME|TRUNCATE|LOCK\s+TABLES?|(?:CREATE|DROP)(?!\s+(?:OR\s+REPLACE\s+)?(?:TEMPORARY|PREPARE)\b))\b/i;
+import { statusOfConnection, statusOfResult, type Probe } from './server-status.js';
+import { kindOf, type StatementKind } from './statement-kinds.js';
 
 export const ONLY_THE_GUARD_MAY_END = 'Only fencedTransaction may end this transaction';
 
 const ignore = (): void => undefined;
 
-/** Looks only at the first words, because a later one could be a part of a text or of a procedure. */
-export function endsTransaction(sql: string, dialect: SqlDialect): boolean {
-  let start = sql;
-  for (let match; (match = LEADING_COMMENTS.exec(start));) start = start.slice(match[0].length);
-  return ENDING.test(start) || (dialect === 'mysql' && IMPLICIT_COMMIT.test(start));
-}
+/** The turn in the queue of a gate that has started the running code. */
+const turns = new AsyncVariable<object>();
 
 /**
  * Lets the statements of the work through unchanged, or refuses them if they would run without the claim: after the work
- * has ended, after it has tried to end the transaction, and after MySQL has rolled back. Success never depends on the
- * gate, because the guard asks the database whether the transaction is still the same.
+ * has ended, after it has tried to end the transaction, and after the server has ended it. Success never depends on
+ * the gate, because the guard asks the database whether the transaction is still the same.
  */
 export class StatementGate {
   /** Set once the transaction must not continue. Each further statement fails with its cause. */
@@ -37,11 +30,17 @@ export class StatementGate {
   #isWork: (() => boolean) | undefined;
   #finalCheck: string | undefined;
   #lastStatement: Promise<void> = Promise.resolve();
+  #currentTurn: object | undefined;
+  #runningStatements = 0;
+  #connection: unknown;
+  /** `doubtful` after a statement that may have ended the transaction, until the probe has asked the server. */
+  #status: 'open' | 'doubtful' | 'probing' = 'open';
 
   /** @param rollbackCodes the codes of the errors after which MySQL has rolled back */
   constructor(
     readonly dialect: SqlDialect,
     private readonly rollbackCodes: readonly string[] = MYSQL_ROLLBACKS,
+    private readonly probe?: Probe,
   ) {}
 
   get isClosed(): boolean {
@@ -50,6 +49,15 @@ export class StatementGate {
 
   get hasSeenStatement(): boolean {
     return this.#hasSeenStatement;
+  }
+
+  get isIdle(): boolean {
+    return this.#runningStatements === 0;
+  }
+
+  /** Makes the gate read the status of the transaction from this connection of the driver, if it has one. */
+  watch(connection: unknown): void {
+    this.#connection = connection;
   }
 
   /**
@@ -64,23 +72,29 @@ export class StatementGate {
   }
 
   /** Throws if the statement must not be sent. */
-  check(statement?: unknown): void {
+  check(statement?: unknown): StatementKind {
     if (statement !== undefined) this.#hasSeenStatement = true;
     if (this.isClosed) {
       const remedy =
         'this statement was not sent, because no claim would protect it. Await all statements in the work of `fencedTransaction`.';
       throw new LockOptionsError('transaction', 'after the end of its work', remedy);
     }
-    if (endsTransaction(textOf(statement), this.dialect)) this.#noteEnding();
-    if (this.failure) throw this.failure.cause;
+    const kind = kindOf(textOf(statement), this.dialect);
+    if (kind === 'ending') this.#noteEnding();
+    this.#requireOpen();
+    return kind;
   }
 
   /** Sends a statement with `run`, or rejects if it must not be sent. */
   async send(statement: unknown, run: () => unknown): Promise<unknown> {
-    this.check(statement);
-    if (this.dialect !== 'mysql') return this.#run(run);
-    // After a deadlock, MySQL commits each statement at once, also those that the driver has queued. So they queue here.
-    const result = this.#lastStatement.then(() => this.#run(run));
+    // The probe and the hooks of a library send statements while the current turn waits for them.
+    const isInTurn = this.#currentTurn !== undefined && turns.getStore() === this.#currentTurn;
+    if (this.#status === 'probing' && (isInTurn || this.probe!.statements.includes(textOf(statement)))) return run();
+    const kind = this.check(statement);
+    if (this.dialect === 'postgres' || isInTurn) return this.#run(kind, run);
+    // After some errors, MySQL and SQLite commit each statement at once, also those that the driver has queued. So they
+    // queue here.
+    const result = this.#lastStatement.then(() => this.#takeTurn(kind, run));
     this.#lastStatement = result.then(ignore, ignore);
     return result;
   }
@@ -120,14 +134,56 @@ export class StatementGate {
     this.failure ??= { reason: 'ended', cause: new Error(`${ONLY_THE_GUARD_MAY_END}.`) };
   }
 
-  async #run(run: () => unknown): Promise<unknown> {
+  #readStatus(): void {
+    if (statusOfConnection(this.#connection) === false) this.#noteEnding();
+  }
+
+  #requireOpen(): void {
+    this.#readStatus();
     if (this.failure) throw this.failure.cause;
+  }
+
+  async #takeTurn(kind: StatementKind, run: () => unknown): Promise<unknown> {
+    const turn = (this.#currentTurn = {});
     try {
-      return await run();
+      if (this.#status === 'doubtful' && !this.failure) await turns.run(turn, () => this.#askServer());
+      return await turns.run(turn, () => this.#run(kind, run));
+    } finally {
+      this.#currentTurn = undefined;
+    }
+  }
+
+  async #askServer(): Promise<void> {
+    this.#status = 'probing';
+    try {
+      if (!(await this.probe!.isOpen())) this.#noteEnding();
+      this.#status = 'open';
     } catch (error) {
-      this.noteError(error);
+      this.#status = 'doubtful';
       throw error;
     }
+  }
+
+  async #run(kind: StatementKind, run: () => unknown): Promise<unknown> {
+    this.#requireOpen();
+    this.#runningStatements++;
+    try {
+      const result = await run();
+      // A proxy can answer a statement itself, with a wrong status. So the probe confirms an end.
+      if (!(statusOfResult(result) ?? kind === 'plain')) this.#doubt();
+      return result;
+    } catch (error) {
+      this.noteError(error);
+      this.#doubt();
+      throw error;
+    } finally {
+      this.#runningStatements--;
+      this.#readStatus();
+    }
+  }
+
+  #doubt(): void {
+    if (this.probe && statusOfConnection(this.#connection) === undefined) this.#status = 'doubtful';
   }
 
   #sendWithCallback(call: (args: unknown[]) => unknown, args: any[]): unknown {
@@ -135,12 +191,12 @@ export class StatementGate {
     // Sequelize configures the emitter that mysql2 returns, which a statement lacks until its turn.
     let returned: unknown = new EventEmitter();
     let isAnswered = false;
-    const run = (): Promise<void> =>
+    const run = (): Promise<unknown[]> =>
       new Promise((resolve, reject) => {
         function answer(this: unknown, error: Error | null, ...results: unknown[]): unknown {
           isAnswered = true;
           if (error) reject(error);
-          else resolve();
+          else resolve(results);
           return callback.call(this, error, ...results);
         }
         returned = call([...args.slice(0, -1), answer]);

@@ -18,11 +18,31 @@ import { IS_THOROUGH } from '../../support/thorough.mjs';
 const OLD = 1_795_974_096_827_585;
 const NEW = OLD + 1;
 const resource = 'counter';
-/** Statements that end a transaction, although their first word doesn't show it. */
-const UNRECOGNIZED_ENDINGS: Record<Family, string[]> = {
-  postgres: [';COMMIT', ';ROLLBACK'],
-  mysql: ['/*! COMMIT */', '/*! ROLLBACK */'],
+/** Statements that the guard knows before they are sent, although they don't look like the end of a transaction. */
+const HIDDEN_ENDINGS: Record<Family, string[]> = {
+  postgres: [';COMMIT', 'SELECT 1; ROLLBACK; UPDATE counter SET total = 98', "PREPARE TRANSACTION 'a'"],
+  mysql: [
+    '/*! COMMIT */',
+    ...['ANALYZE', 'OPTIMIZE', 'CHECK'].map((verb) => `${verb} TABLE counter`),
+    'FLUSH STATUS',
+    'GRANT SELECT ON counter TO reader',
+    '# a comment\nTRUNCATE fencing_tokens',
+  ],
+  sqlite: ['SELECT 1; COMMIT'],
+};
+/** Statements of which only the server knows that they have ended a transaction. */
+const UNRECOGNIZED_ENDINGS: Record<SqlDialect, string[]> = {
+  postgres: [],
+  mysql: ['CALL commits()', 'CALL commits_with_rows()', 'CALL commits_and_fails()'],
+  // This server has no system tables for procedures.
+  mariadb: ["EXECUTE IMMEDIATE 'COMMIT'", "EXECUTE IMMEDIATE 'ANALYZE TABLE counter'"],
   sqlite: ['INSERT OR ROLLBACK INTO fencing_tokens SELECT * FROM fencing_tokens'],
+};
+const PROCEDURES = {
+  commits: 'COMMIT',
+  commits_with_rows: 'COMMIT; SELECT 1',
+  commits_and_fails: 'COMMIT; DELETE FROM missing',
+  selects: 'SELECT 1',
 };
 let load: Load;
 
@@ -60,6 +80,8 @@ describe.each<[SqlDialect, Family, () => Promise<Database>]>([
     driver = await LIBRARIES['driver']!(load, family, database.url);
     await run('CREATE TABLE counter (total int)');
     await run('INSERT INTO counter VALUES (0)');
+    if (dialect !== 'mysql') return;
+    for (const [name, body] of Object.entries(PROCEDURES)) await run(`CREATE PROCEDURE ${name}() BEGIN ${body}; END`);
   }, INSTALL_LIMIT_MS);
   afterAll(async () => {
     await driver?.close();
@@ -119,15 +141,42 @@ describe.each<[SqlDialect, Family, () => Promise<Database>]>([
         survivesErrors: family !== 'postgres',
       });
 
-      it.each(UNRECOGNIZED_ENDINGS[family])('fencedTransaction asks the database, and fails after %s', async (sql) => {
+      const attempt = (tx: unknown, sql: string): Promise<unknown> => statements(sql)(tx).catch(() => undefined);
+
+      it.each(HIDDEN_ENDINGS[family])('fencedTransaction refuses %j, and saves nothing', async (sql) => {
         const call = fencedTransaction(library.root, { resource, token: OLD }, async (tx) => {
-          await statements(sql)(tx).catch(() => undefined);
-          await library.query(tx, 'UPDATE counter SET total = 99');
+          for (const each of ['UPDATE counter SET total = 1', sql, 'UPDATE counter SET total = 99'])
+            await attempt(tx, each);
         });
-        await expect(call).rejects.toThrow(/ended before its work|was aborted|Failed query|Raw query failed/);
-        // Some libraries refuse the write themselves.
-        if ((await total()) > 0) await expect(call).rejects.toMatchObject({ reason: 'ended' });
+        await expect(call).rejects.toMatchObject({ reason: 'ended' });
+        expect(await total()).toBe(0);
       });
+
+      for (const sql of UNRECOGNIZED_ENDINGS[dialect]) {
+        it(`fencedTransaction runs no statement after ${sql}, also none that is already waiting`, async () => {
+          const call = fencedTransaction(library.root, { resource, token: OLD }, async (tx) => {
+            await Promise.all([attempt(tx, sql), attempt(tx, 'UPDATE counter SET total = 98')]);
+            await attempt(tx, 'UPDATE counter SET total = 99');
+          });
+          // Some libraries refuse the statements themselves.
+          await expect(call).rejects.toThrow(/ended before its work|was aborted|Failed query|Raw query failed/);
+          expect(await total()).toBe(0);
+          await fencedTransaction(library.root, { resource, token: NEW }, (tx) => increment(library, tx));
+          expect(await total()).toBe(1);
+        });
+      }
+
+      if (family !== 'postgres') {
+        it('fencedTransaction continues after statements that could have ended it, but have not', async () => {
+          await fencedTransaction(library.root, { resource, token: OLD }, async (tx) => {
+            for (const sql of ['DELETE FROM missing', dialect === 'mysql' ? 'CALL selects()' : 'EXPLAIN SELECT 1']) {
+              await attempt(tx, sql);
+              await increment(library, tx);
+            }
+          });
+          expect(await total()).toBe(2);
+        });
+      }
 
       if (family === 'postgres' && name !== 'postgres.js') {
         it('fencedTransaction has the error that the work has caught as its cause', async () => {

@@ -3,11 +3,10 @@ import { toClaim } from '../../../lib/fencing/fence.js';
 import type { SqlDialect } from '../../../lib/fencing/sql-session.js';
 import { createHandle, forMethods, intercept } from '../../../lib/fencing/transactions/interceptors.js';
 import { SqlGuard } from '../../../lib/fencing/transactions/sql-guard.js';
-import {
-  endsTransaction,
-  ONLY_THE_GUARD_MAY_END,
-  StatementGate,
-} from '../../../lib/fencing/transactions/statement-gate.js';
+import { ONLY_THE_GUARD_MAY_END, StatementGate } from '../../../lib/fencing/transactions/statement-gate.js';
+import { kindOf } from '../../../lib/fencing/transactions/statement-kinds.js';
+
+const endsTransaction = (sql: string, dialect: SqlDialect): boolean => kindOf(sql, dialect) === 'ending';
 
 describe('The gate for the statements of the work', () => {
   it.each(['commit', ' ROLLBACK WORK;', '-- why\n/* a\nb */ END', 'abort', 'ROLLBACK; UPDATE a SET b = 1 -- to do'])(
@@ -32,6 +31,55 @@ describe('The gate for the statements of the work', () => {
     ['DROP TEMPORARY TABLE a', false],
     ['BEGIN NOT ATOMIC SELECT 1; END', false],
   ])('knows whether MySQL commits before %j', (sql, commits) => expect(endsTransaction(sql, 'mysql')).toBe(commits));
+
+  it.each<[SqlDialect, string, string]>([
+    ['postgres', "UPDATE a SET b = '\\'; ROLLBACK; UPDATE a SET b = 1", 'ending'],
+    ['postgres', "PREPARE TRANSACTION 'a'", 'ending'],
+    ['postgres', 'SELECT a$b$; ROLLBACK /* to a */', 'ending'],
+    ['postgres', 'PREPARE transaction AS SELECT 1', 'unknown'],
+    ['postgres', "SELECT E'\\'; COMMIT', E'''\\'; END', \"; END\"", 'plain'],
+    ['postgres', 'DO $a$ BEGIN PERFORM $$;$$; END $a$', 'unknown'],
+    ['postgres', 'SELECT 1 /* a /* b */ ; COMMIT */', 'plain'],
+    ['postgres', 'CREATE FUNCTION a() RETURNS int BEGIN ATOMIC SELECT 1; END', 'unknown'],
+    ['postgres', 'CREATE TRIGGER a AFTER INSERT ON b EXECUTE FUNCTION c(); END', 'ending'],
+    ['sqlite', 'CREATE TRIGGER a AFTER INSERT ON b BEGIN DELETE FROM c; END', 'unknown'],
+    ['sqlite', 'SELECT [; END]; COMMIT', 'ending'],
+    ['mysql', "SELECT '\\'; COMMIT', `; DROP` # ; COMMIT", 'plain'],
+    ['mysql', 'SELECT 1--1; /*!50000 TRUNCATE a */', 'ending'],
+    ['mysql', 'ANALYZE LOCAL TABLE a', 'ending'],
+    ['mysql', 'ANALYZE SELECT 1', 'unknown'],
+    ['mysql', 'CHECKSUM TABLE a', 'unknown'],
+    ['mysql', 'SELECT 1; CALL a()', 'unknown'],
+  ])('reads each statement of a text: on %s, %j is %s', (dialect, sql, kind) =>
+    expect(kindOf(sql, dialect)).toBe(kind),
+  );
+
+  it('asks the server only after a failed or unknown statement whose result has no status', async () => {
+    const sent: string[] = [];
+    const isOpen = async (): Promise<boolean> => sent.push('probe') > 0;
+    const gate = new StatementGate('mysql', undefined, { statements: [], isOpen });
+    const send = (sql: string, result?: unknown) => gate.send(sql, () => (sent.push(sql), result)).catch(String);
+    await send('SELECT');
+    await send('SET', [{ affectedRows: 0, serverStatus: 3 }]);
+    await send('CALL');
+    await send('INSERT', Promise.reject(new Error('duplicate')));
+    await send('UPDATE', [{ affectedRows: 0, serverStatus: 2 }]);
+    await send('DELETE');
+    expect(sent.join()).toBe('SELECT,SET,CALL,probe,INSERT,probe,UPDATE,probe,DELETE');
+  });
+
+  it('lets a hook of the library send a statement from inside of another one', async () => {
+    const gate = new StatementGate('sqlite');
+    expect(await gate.send('UPDATE', () => gate.send('INSERT', () => 'sent'))).toBe('sent');
+  });
+
+  it('reads the status of the driver before each statement', () => {
+    const [gate, connection] = [new StatementGate('postgres'), { getTransactionStatus: () => 'E' }];
+    gate.watch(connection);
+    gate.check('SELECT 1');
+    connection.getTransactionStatus = () => 'I';
+    expect(() => gate.check('SELECT 1')).toThrow(ONLY_THE_GUARD_MAY_END);
+  });
 
   it('passes the last check of the guard, also if the library sends it in the async context of the work', async () => {
     const client = { query: async (_sql: string) => [{ value: 'PostgreSQL' }] };

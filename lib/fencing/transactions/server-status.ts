@@ -1,0 +1,63 @@
+import { hasCode, hasMessage } from '../database-errors.js';
+import { isInTransaction, SAVEPOINT_PROBE } from '../sql-claim.js';
+import type { SqlSession } from '../sql-session.js';
+
+/** A bit of the status that MySQL returns for a statement without rows. */
+const IN_TRANSACTION = 1;
+
+/** Asks the server whether the connection is still in a transaction, for a driver that doesn't say it. */
+export interface Probe {
+  /** What `isOpen` sends. */
+  readonly statements: readonly string[];
+  isOpen(): Promise<boolean>;
+}
+
+/**
+ * PostgreSQL needs none. Only a statement that is known before it is sent ends its transaction, and after an error, the
+ * server refuses the later statements itself.
+ */
+export function probeOf(session: SqlSession): Probe | undefined {
+  if (session.dialect === 'postgres') return undefined;
+  // In SQLite, a savepoint would begin a transaction.
+  if (session.dialect === 'sqlite') {
+    return probeByRefusal(session, 'BEGIN', (error) => hasMessage(error, 'within a transaction'));
+  }
+  return { statements: SAVEPOINT_PROBE, isOpen: () => isInTransaction(session) };
+}
+
+/** For a library that prepares each statement, which MySQL can't do with a savepoint. */
+export function preparedProbeOf(session: SqlSession): Probe | undefined {
+  if (session.dialect !== 'mysql') return probeOf(session);
+  return probeByRefusal(session, 'SET TRANSACTION READ WRITE', (error) => hasCode(error, '1568'));
+}
+
+/** @param statement one that the server refuses only in a transaction */
+function probeByRefusal(session: SqlSession, statement: string, isRefusal: (error: unknown) => boolean): Probe {
+  return {
+    statements: [statement],
+    async isOpen() {
+      try {
+        await session.run(statement, [], false);
+        return false;
+      } catch (error) {
+        if (isRefusal(error)) return true;
+        throw error;
+      }
+    },
+  };
+}
+
+/** Whether a connection of pg or of SQLite is in a transaction. Undefined if its driver doesn't say it. */
+export function statusOfConnection(connection: any): boolean | undefined {
+  const status: unknown =
+    connection?.getTransactionStatus?.() ?? connection?.inTransaction ?? connection?.isTransaction;
+  if (typeof status === 'string') return status !== 'I';
+  return typeof status === 'boolean' ? status : undefined;
+}
+
+/** The same for a result of mysql2, also inside of one of Knex. A result with rows has no status. */
+export function statusOfResult(result: any): boolean | undefined {
+  const header = (result?.response ?? result)?.[0];
+  const isHeader = typeof header?.serverStatus === 'number' && 'affectedRows' in header;
+  return isHeader ? (header.serverStatus & IN_TRANSACTION) !== 0 : undefined;
+}
