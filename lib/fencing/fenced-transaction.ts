@@ -4,7 +4,8 @@ import { toClaim, type FenceOptions, type FencingLock, type ResourceAndToken } f
 import type { MysqlConnection, MysqlPool } from './libraries/mysql2.js';
 import type { PooledClient, SqlPool } from './libraries/pg.js';
 import type { SqliteDatabase } from './sql-session.js';
-import { rememberLocks } from './transactions/nesting.js';
+import { idleLimitOf } from './transactions/keep-alive.js';
+import { heldLockOf, rememberLocks } from './transactions/nesting.js';
 import { runGuarded } from './transactions/run-guarded.js';
 
 /** Options of `fencedTransaction`. All but `schema` and `join` go to the database library, for this transaction. */
@@ -127,6 +128,7 @@ export async function fencedTransaction(
     callback,
     join: checkChoice('join', join, [true, false]) ?? true,
     libraryOptions,
+    idleLimit: idleLimitOf(claim, heldLockOf(claim)),
     isInWorkOf: rememberLocks(),
   });
 }

@@ -1,7 +1,7 @@
 import { LockError, LockOptionsError } from '../common/errors.js';
 import { hasCode, hasMessage } from './database-errors.js';
 import { TABLE, type Claim } from './fence.js';
-import { DIALECTS, evaluate, tableIn } from './sql-dialects.js';
+import { DIALECTS, evaluate, tableIn, type IdleTimeout } from './sql-dialects.js';
 import { requireTransaction, type SqlDialect, type SqlSession } from './sql-session.js';
 
 /** The codes of PostgreSQL and MySQL. SQLite has only a message. */
@@ -10,12 +10,13 @@ const UNDEFINED_TABLE = ['42P01', 'ER_NO_SUCH_TABLE', '1146'];
 const NO_TRANSACTION = ['25P01', '1305'];
 export const SAVEPOINT_PROBE: readonly string[] = ['SAVEPOINT fence_probe', 'RELEASE SAVEPOINT fence_probe'];
 
-export async function claimInSql(session: SqlSession, claim: Claim): Promise<void> {
+/** @param idleTimeout only for PostgreSQL */
+export async function claimInSql(session: SqlSession, claim: Claim, idleTimeout?: IdleTimeout): Promise<void> {
   if (session.mayLackTransaction) requireTransaction(await isInTransaction(session), 'fencedTransaction()');
   const schema = claim.schema ?? (await findSchema(session));
   const table = tableIn(schema, session.dialect);
   try {
-    await DIALECTS[session.dialect].claim(session, table, claim);
+    await DIALECTS[session.dialect].claim(session, table, claim, idleTimeout);
   } catch (error) {
     const isMissing = hasCode(error, ...UNDEFINED_TABLE) || hasMessage(error, 'no such table: ');
     if (error instanceof LockError || !isMissing) throw error;

@@ -2,26 +2,39 @@ import { LockOptionsError } from '../common/errors.js';
 import { isClaimed, MOCK_ADVICE, TABLE, type Claim } from './fence.js';
 import type { SqlDialect, SqlSession } from './sql-session.js';
 
+/** The timeout for an idle transaction that a claim sets, unless the session has one. It ends with the transaction. */
+export interface IdleTimeout {
+  readonly ms: number;
+  onSet(): void;
+}
+
+const IDLE_SETTING = "'idle_in_transaction_session_timeout'";
+
 interface Dialect {
   /** The character around an identifier. */
   readonly quote: string;
   createTable(table: string): string;
   /** Locks the rows of the resources until the end of the transaction. */
-  claim(session: SqlSession, table: string, claim: Claim): Promise<void>;
+  claim(session: SqlSession, table: string, claim: Claim, idleTimeout?: IdleTimeout): Promise<void>;
 }
 
 const postgres: Dialect = {
   quote: '"',
   createTable: (table) => `CREATE TABLE IF NOT EXISTS ${table} (resource text PRIMARY KEY, token bigint NOT NULL);`,
-  async claim(session, table, { resources, token }) {
+  async claim(session, table, { resources, token }, idleTimeout) {
+    // As a part of the claim, this costs no round trip, and leaves no moment with a claim but no timeout.
+    const timeoutColumn = idleTimeout
+      ? `, CASE current_setting(${IDLE_SETTING}) WHEN '0' THEN set_config(${IDLE_SETTING}, '${idleTimeout.ms}', true) END AS timeout`
+      : '';
     // Adapters of applications expect each parameter once and in order. The statement starts with `INSERT`, because
     // TypeORM returns the rows of other statements in another format.
     const upsert = `INSERT INTO ${table} AS latest (resource, token) VALUES (?, ?)
 ON CONFLICT (resource) DO UPDATE SET token = GREATEST(latest.token, excluded.token)
-RETURNING token`;
+RETURNING token${timeoutColumn}`;
     for (const name of resources) {
       const rows = await read(session, upsert, [name, token]);
       checkClaim(rows, table, name, token);
+      if (column(rows[0], 'timeout')) idleTimeout?.onSet();
     }
   },
 };
@@ -103,8 +116,9 @@ async function read(session: SqlSession, sql: string, params: unknown[]): Promis
 }
 
 /** Libraries return a row as an object or an array. */
-function column(row: unknown, name: 'token' | 'claims' | 'value'): unknown {
-  return Array.isArray(row) ? row[name === 'claims' ? 1 : 0] : (row as Record<string, unknown> | undefined)?.[name];
+function column(row: unknown, name: 'token' | 'claims' | 'timeout' | 'value'): unknown {
+  const index = name === 'claims' || name === 'timeout' ? 1 : 0;
+  return Array.isArray(row) ? row[index] : (row as Record<string, unknown> | undefined)?.[name];
 }
 
 function checkClaim(rows: readonly unknown[], table: string, name: string, token: number): void {

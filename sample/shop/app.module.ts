@@ -29,10 +29,7 @@ import { TransfersService } from './transfers.service.js';
 export class AppModule {}
 
 function connectDatabase(): Pool {
-  const pool = new Pool({
-    connectionString: process.env.DATABASE_URL,
-    idle_in_transaction_session_timeout: 30_000, // Ends the transaction of a frozen instance.
-  });
+  const pool = new Pool({ connectionString: process.env.DATABASE_URL });
   // Without this listener, a lost database connection would end the process.
   return pool.on('error', (error) => new Logger('Database').warn(error.message));
 }

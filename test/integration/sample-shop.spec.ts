@@ -106,12 +106,4 @@ describe('The shop of the sample', () => {
 
     expect(await app.get(TicketsController).purchase(1, { buyer: 'me' })).toEqual({ id: 1, buyer: 'me' });
   });
-
-  it('lets the database end the transaction of a frozen instance', async () => {
-    const { pool } = await createShop();
-
-    const { rows } = await pool.query('SHOW idle_in_transaction_session_timeout');
-
-    expect(rows).toEqual([{ idle_in_transaction_session_timeout: '30s' }]);
-  });
 });

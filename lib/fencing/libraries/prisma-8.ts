@@ -52,13 +52,16 @@ function sessionOf(tx: any): SqlSession {
   const run = (sql: string, params: unknown[], reads: boolean): unknown => {
     const statement = tx.raw.sql(sql.split('?'), ...params);
     if (!reads) return execute(statement.affectedCount().build());
-    // Prisma needs the type of each column. The guard reads either a token or the text of an expression.
-    const columns = sql.endsWith('RETURNING token')
-      ? { token: 'pg/int8@1' }
-      : { value: { codecId: 'pg/text@1', nullable: true } };
-    return query(statement.returnsRow(columns).build());
+    return query(statement.returnsRow(columnsOf(sql)).build());
   };
   return { dialect: 'postgres', run };
+}
+
+/** Prisma needs the type of each column. The guard reads either a claim or the text of an expression. */
+function columnsOf(sql: string): object {
+  const text = { codecId: 'pg/text@1', nullable: true };
+  if (!sql.startsWith('INSERT')) return { value: text };
+  return { token: 'pg/int8@1', ...(sql.endsWith('AS timeout') && { timeout: text }) };
 }
 
 function createGuard(db: object, tx: object): Guard {

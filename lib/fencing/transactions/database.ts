@@ -1,5 +1,6 @@
 import type { FencedTransactionError } from '../../common/errors.js';
 import type { Claim } from '../fence.js';
+import type { IdleLimit } from './keep-alive.js';
 
 /** The options of a call that belong to the database library. */
 export type LibraryOptions = Readonly<Record<string, any>>;
@@ -34,7 +35,8 @@ export interface Guard {
   readonly tx: object;
   /** Returns a text that is equal for all connections to this database, or undefined if a claim never waits. */
   identify(): Promise<string | undefined>;
-  claim(claim: Claim): Promise<void>;
+  /** @param idleLimit given with the first claim, from which on the transaction blocks later holders */
+  claim(claim: Claim, idleLimit?: IdleLimit): Promise<void>;
   /** Marks the transaction, so that `verify` can distinguish it from a later one on the same connection. */
   mark?(): Promise<void>;
   /** Returns what the library would await, if that is not the result of the callback itself. */

@@ -45,7 +45,7 @@ export function needsOwnTransaction(
 }
 
 /** A bare token, as `@FencingToken()` injects it, has a known lock only in the async context of that lock. */
-function heldLockOf({ lock, token }: Claim): HeldLock | undefined {
+export function heldLockOf({ lock, token }: Claim): HeldLock | undefined {
   if (lock instanceof ReentrantLock) return lock.outer.unwrap();
   if (lock instanceof HeldLock) return lock.unwrap();
   return findScope((scope) => scope.lock.token === token)?.lock;

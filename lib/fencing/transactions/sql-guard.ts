@@ -1,9 +1,10 @@
 import { hasCode, hasMessage, IN_FAILED_TRANSACTION } from '../database-errors.js';
 import type { Claim } from '../fence.js';
 import { claimInSql } from '../sql-claim.js';
-import { evaluate } from '../sql-dialects.js';
+import { evaluate, type IdleTimeout } from '../sql-dialects.js';
 import type { SqlSession } from '../sql-session.js';
 import type { Failure, Guard } from './database.js';
+import { keepAlive, SIGN_OF_LIFE, type IdleLimit } from './keep-alive.js';
 import type { PatchCheck } from './patch-check.js';
 import { probeOf, type Probe } from './server-status.js';
 import { ONLY_THE_GUARD_MAY_END, StatementGate } from './statement-gate.js';
@@ -31,7 +32,7 @@ const CURSOR: Mark = {
 };
 
 /** By the handle of the database, so that its server is asked only once. */
-const postgresMarks = new WeakMap<object, Mark>();
+const postgresVersions = new WeakMap<object, string>();
 
 /** What a library contributes to the guard of one transaction. */
 export interface SqlGuardOptions {
@@ -60,6 +61,7 @@ export class SqlGuard implements Guard {
   readonly tx: object;
   protected readonly gate: StatementGate;
   #mark: Mark | undefined;
+  #stopKeepAlive: (() => Promise<void>) | undefined;
 
   constructor(private readonly options: SqlGuardOptions) {
     const { session, rollbackCodes, probe = probeOf(session) } = options;
@@ -78,10 +80,10 @@ export class SqlGuard implements Guard {
     return String(await evaluate(session, expression));
   }
 
-  async claim(claim: Claim): Promise<void> {
+  async claim(claim: Claim, idleLimit?: IdleLimit): Promise<void> {
     // The claim of a nested call must not run after a rollback either.
     this.gate.check();
-    await claimInSql(this.options.session, claim);
+    await claimInSql(this.options.session, claim, idleLimit && (await this.#toIdleTimeout(idleLimit)));
   }
 
   async mark(): Promise<void> {
@@ -92,12 +94,12 @@ export class SqlGuard implements Guard {
 
   protected async setMark(): Promise<void> {
     const { session, patches, sessionOfWork } = this.options;
-    this.#mark = session.dialect === 'postgres' ? await this.#choosePostgresMark() : SAVEPOINT;
+    this.#mark = (await this.#postgresVersion()) ? CURSOR : SAVEPOINT;
     await (patches?.isReal && sessionOfWork ? sessionOfWork(this.tx) : session).run(this.#mark.set, [], false);
   }
 
-  close(isWork: () => boolean): Promise<void> {
-    return this.gate.close(isWork, this.#mark?.remove);
+  async close(isWork: () => boolean): Promise<void> {
+    await Promise.all([this.gate.close(isWork, this.#mark?.remove), this.#stopKeepAlive?.()]);
   }
 
   async verify(): Promise<Failure | undefined> {
@@ -118,14 +120,24 @@ export class SqlGuard implements Guard {
     return hasMessage(error, ONLY_THE_GUARD_MAY_END);
   }
 
-  /** Servers that only use the protocol of PostgreSQL have other cursors, or none. */
-  async #choosePostgresMark(): Promise<Mark> {
+  async #toIdleTimeout(limit: IdleLimit): Promise<IdleTimeout | undefined> {
+    const version = await this.#postgresVersion();
+    // PGlite runs inside of the process, and has only one session.
+    if (!version || /wasm|emscripten/i.test(version)) return undefined;
+    return { ms: limit.timeoutMs, onSet: () => void (this.#stopKeepAlive = keepAlive(limit, () => this.#showLife())) };
+  }
+
+  async #showLife(): Promise<void> {
+    if (this.gate.isIdle && !this.gate.failure) await this.options.session.run(SIGN_OF_LIFE, [], false);
+  }
+
+  /** Undefined for other servers, also if they use the protocol of PostgreSQL. They have other cursors and settings. */
+  async #postgresVersion(): Promise<string | undefined> {
     const { session, handle } = this.options;
-    const known = postgresMarks.get(handle);
-    if (known) return known;
-    const mark = String(await evaluate(session, 'version()')).startsWith('PostgreSQL') ? CURSOR : SAVEPOINT;
-    postgresMarks.set(handle, mark);
-    return mark;
+    if (session.dialect !== 'postgres') return undefined;
+    const version = postgresVersions.get(handle) ?? String(await evaluate(session, 'version()'));
+    postgresVersions.set(handle, version);
+    return version.startsWith('PostgreSQL') ? version : undefined;
   }
 }
 

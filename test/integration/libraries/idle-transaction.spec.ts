@@ -1,56 +1,52 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { setTimeout } from 'node:timers/promises';
+import { fencedTransaction, LockManager, MemoryStore } from 'nestjs-fenced-lock';
 import { PostgresFixture } from '../../stores/fencing/postgres-fixture.js';
+import { onTestFinished } from '../../support/on-test-finished.js';
 import { inPlainNode } from '../../support/processes/plain-node.js';
-import { pages } from '../docs/pages.js';
-import { Snippets } from '../docs/snippets.js';
 import { installLibraries } from './application.js';
-
-const SETTING = 'idle_in_transaction_session_timeout';
+import { LIBRARIES } from './sql-libraries.js';
 
 const [load, loadCurrent] = [await installLibraries(), await installLibraries('versions/current')];
-const sections = new Snippets('docs/database-libraries.md').text.split('\n## ').slice(1);
-const runner = inPlainNode<Pick<typeof import('./idle-transaction.js'), 'stall'>>(
-  new URL('./idle-transaction.ts', import.meta.url),
-);
+const runner = inPlainNode<typeof import('./idle-transaction.js')>(new URL('./idle-transaction.ts', import.meta.url));
+const locks = new LockManager(new MemoryStore());
 let database: PostgresFixture;
 
 beforeAll(async () => void (database = await PostgresFixture.start()));
 afterAll(() => database.stop());
 
-const headingOf = (section: string): string => section.split('\n')[0]!;
-
-function settingsOf(heading: string): string[] {
-  const section = sections.find((each) => headingOf(each) === heading)!;
-  return [...section.matchAll(new RegExp(`\`([^\`\n]*${SETTING}[^\`\n]*)\``, 'g'))].map(([, setting]) => setting!);
-}
-
-describe('The limit for idle transactions', () => {
-  it('is in each recipe that calls `fencedTransaction` on PostgreSQL', () => {
-    const recipes = sections.filter((section) => section.includes('await fencedTransaction(')).map(headingOf);
-    expect(recipes.filter((heading) => settingsOf(heading).length === 0)).toEqual(['MongoDB']);
-  });
-
-  it('is on each page that creates a pool for guarded writes', () => {
-    const examples = pages
-      .map((page) => new Snippets(`docs/${page}`))
-      .filter(({ text }) => text.includes('new Pool(') && text.includes('fencedTransaction('));
-    expect(examples.length).toBeGreaterThan(3);
-    expect(examples.filter(({ text }) => !text.includes(`${SETTING}: 30_000`)).map(({ page }) => page)).toEqual([]);
-  });
-
-  const forOneVersion = ['TypeORM', 'Prisma 8', 'Prisma', 'Knex', 'Drizzle', 'Kysely', 'Sequelize', 'postgres.js'];
+describe('The timeout for an idle guarded transaction', () => {
   it.each([
-    ...forOneVersion.map((name) => [name, name, settingsOf(name)[0]!, load] as const),
-    ['MikroORM 7', 'MikroORM', settingsOf('MikroORM')[0]!, loadCurrent] as const,
-    ['MikroORM 6', 'MikroORM', settingsOf('MikroORM')[1]!, load] as const,
-    ['pg', 'driver', settingsOf('pg and other drivers')[0]!, load] as const,
-  ])('of the recipe for %s reaches the server, and frees the next holder', async (_, library, setting, installed) => {
-    const recipe = { manifest: installed.resolve('./package.json'), library, setting };
-    expect(await runner('stall', recipe, database.server.url, database.resource())).toEqual({
-      limit: '30s',
+    ...Object.keys(LIBRARIES).map((name) => [name, name, load] as const),
+    ['MikroORM 7', 'MikroORM', loadCurrent] as const,
+  ])('with %s spares a slow holder, and frees the next one once the lock has ended', async (label, name, installed) => {
+    expect(await runner('stall', installed.resolve('./package.json'), name, database.server.url, label)).toEqual({
+      afterPause: '1500ms',
+      afterCommit: '0',
       hasNextCommitted: true,
-      outcome: 'failed',
-      later: 'committed',
+      withoutLock: 'failed',
+      withBareToken: '30s',
     });
+  });
+
+  it('stays that of the session, which then also ends the transaction of a living holder', async () => {
+    const pool = await LIBRARIES['driver']!(load, 'postgres', database.server.url, undefined, {
+      idle_in_transaction_session_timeout: 1000,
+    });
+    onTestFinished(() => pool.close());
+    const call = locks.withLock(database.resource(), { ttl: 1.5 }, (lock) =>
+      fencedTransaction(pool.root, lock, (tx: any) => new Promise((resolve) => tx.once('error', resolve))),
+    );
+    await expect(call).rejects.toThrow(/connection error/);
+  });
+
+  it('lets a slow holder roll back to a savepoint, because its signs of life cannot fail', async () => {
+    const sql = await LIBRARIES['postgres.js']!(load, 'postgres', database.server.url);
+    onTestFinished(() => sql.close());
+    const failSlowly = (nested: any): Promise<unknown> => nested`SELECT 1 / 0`.finally(() => setTimeout(2000));
+    const call = locks.withLock(database.resource(), { ttl: 1.5 }, (lock) =>
+      fencedTransaction(sql.root, lock, (tx: any) => tx.savepoint(failSlowly).catch(({ code }: any) => code)),
+    );
+    expect(await call).toBe('22012');
   });
 });

@@ -1,46 +1,45 @@
 /** Runs in a process of its own, which an uncaught error of a library ends. Jest also can't load MikroORM 7. */
 import { AsyncResource } from 'node:async_hooks';
 import { createRequire } from 'node:module';
-import { runInThisContext } from 'node:vm';
-import { fencedTransaction } from '../../../lib/fencing/index.js';
+import { setTimeout } from 'node:timers/promises';
+import { fencedTransaction, LockManager, MemoryStore } from '../../../lib/index.js';
 import { LIBRARIES } from './sql-libraries.js';
 
-export interface Recipe {
-  /** The `package.json` of the installed libraries. */
-  readonly manifest: string;
-  readonly library: string;
-  /** A parameter for the URL, or a property of the options, as the page writes it. */
-  readonly setting: string;
-}
+const TTL_MS = 1500;
+const READ_TIMEOUT = "SELECT current_setting('idle_in_transaction_session_timeout') AS value";
 
 /**
- * Lets a holder stand still in its transaction until the next holder has committed. The connections end with the process,
- * because `close()` of MikroORM 7 hangs after a failed rollback, also without a guarded write.
+ * Lets a holder stand still in its transaction: first with its lock, and then without it, until the next holder has
+ * committed. The connections end with the process, because `close()` of MikroORM 7 hangs after a failed rollback, also
+ * without a guarded write.
+ * @param manifest the `package.json` of the installed libraries
  */
-export async function stall({ manifest, library: name, setting }: Recipe, url: string, resource: string) {
+export async function stall(manifest: string, name: string, url: string, resource: string) {
   const load = createRequire(manifest);
-  const open = LIBRARIES[name]!;
-  const library = await (setting.startsWith('?')
-    ? open(load, 'postgres', url + setting)
-    : open(load, 'postgres', url, undefined, runInThisContext(`({ ${setting} })`)));
+  const library = await LIBRARIES[name]!(load, 'postgres', url, undefined, {});
   const next = await LIBRARIES['driver']!(load, 'postgres', url);
+  const readTimeout = async (tx: unknown): Promise<string | undefined> => {
+    const result = await library.query(tx, READ_TIMEOUT);
+    return /"value":"(\w+)"/.exec(JSON.stringify(result.rows ?? result))?.[1];
+  };
+  const lock = await new LockManager(new MemoryStore()).acquire(resource, { ttl: TTL_MS / 1000 });
+  const nextFence = { resource, token: lock.fencingToken + 1 };
   // In the async context of the first holder, this would be a nested call.
-  const writeAsNextHolder = AsyncResource.bind(() =>
-    fencedTransaction(next.root, { resource, token: 2 }, () => undefined),
+  const writeAsNextHolder = AsyncResource.bind(() => fencedTransaction(next.root, nextFence, () => undefined));
+
+  const afterPause = await fencedTransaction(library.root, lock, (tx) =>
+    setTimeout(TTL_MS * 1.5).then(() => readTimeout(tx)),
   );
-  let limit: string | undefined;
+  const afterCommit = await library.transaction(readTimeout);
   let hasNextCommitted = false;
-  const outcome = await fencedTransaction(library.root, { resource, token: 1 }, async (tx) => {
-    const result = await library.query(tx, "SELECT current_setting('idle_in_transaction_session_timeout') AS value");
-    limit = /"value":"(\w+)"/.exec(JSON.stringify(result.rows ?? result))?.[1];
-    // The test doesn't wait for the real limit.
-    await library.query(tx, 'SET LOCAL idle_in_transaction_session_timeout = 1');
+  const withoutLock = await fencedTransaction(library.root, lock, async () => {
+    await lock.release();
     await writeAsNextHolder();
     hasNextCommitted = true;
   }).then(
     () => 'committed',
     () => 'failed',
   );
-  const later = await fencedTransaction(library.root, { resource, token: 3 }, () => 'committed');
-  return { limit, hasNextCommitted, outcome, later };
+  const withBareToken = await fencedTransaction(library.root, nextFence, readTimeout);
+  return { afterPause, afterCommit, hasNextCommitted, withoutLock, withBareToken };
 }

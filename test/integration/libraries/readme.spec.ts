@@ -101,11 +101,6 @@ describe('The README', () => {
     return () => fetch(`${url}/shows/7/seats`, { method: 'POST' });
   }
 
-  it('limits idle transactions to the `ttl` of its job', async () => {
-    const settings = await (await connect()).query('SHOW idle_in_transaction_session_timeout');
-    expect(settings).toEqual([{ idle_in_transaction_session_timeout: '30s' }]);
-  });
-
   it('gives parallel reservations on two instances different seats', async () => {
     const store = new MemoryStore();
     const instances = [await startInstance(store), await startInstance(store)];

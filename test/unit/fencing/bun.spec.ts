@@ -37,7 +37,11 @@ describe('A guarded write with Bun.SQL', () => {
   ])('uses the dialect of the adapter %s', async (adapter, begin, claim) => {
     const { sql, sent } = createSql(adapter);
     await fencedTransaction(sql, fence, () => undefined);
-    expect([sent[0], sent[1], sent.at(-1)]).toEqual([begin, expect.stringMatching(claim), 'COMMIT']);
+    expect([sent[0], sent.find((text) => text.startsWith('INSERT')), sent.at(-1)]).toEqual([
+      begin,
+      expect.stringMatching(claim),
+      'COMMIT',
+    ]);
   });
 
   it('refuses an isolation level on SQLite', async () => {

@@ -113,8 +113,8 @@ describe('Bun.SQL on PostgreSQL', () => {
     await expect(call).rejects.toMatchObject({ code: 'FENCED_TRANSACTION', reason: 'rolled-back' });
   });
 
-  it('ends the transaction of a holder that stands still, with the setting of the recipe', async () => {
-    const sql = new SQL(DATABASE_URL!, { connection: { idle_in_transaction_session_timeout: 30_000 } });
+  it('ends the transaction of a holder that stands still', async () => {
+    const sql = new SQL(DATABASE_URL!);
     const [isIdle, hasNextCommitted] = [Promise.withResolvers<unknown>(), Promise.withResolvers<void>()];
     const stalled = fencedTransaction(sql, { ...EARLIER, resource: 'wallet:2' }, async (tx) => {
       const [[limit]] = await tx`SHOW idle_in_transaction_session_timeout`.values();
