@@ -7,10 +7,18 @@ import { findScope } from '../../locks/holding/lock-scope.js';
 import { ReentrantLock } from '../../locks/holding/reentrancy.js';
 import type { Claim } from '../fence.js';
 import type { Database } from './database.js';
-import type { Call, GuardedTransaction, Request } from './guarded-transaction.js';
+import {
+  isAwaitedByCallback,
+  openCalls,
+  type Call,
+  type GuardedTransaction,
+  type Request,
+} from './guarded-transaction.js';
 
 /** How long a nested call with its own transaction waits for the outer one, which may be waiting for it. */
 const OUTER_WAIT_MS = 5000;
+/** How often a call under another lock looks whether the outer call has begun to await it. */
+const AWAIT_CHECK_MS = 25;
 
 const WAITING_ADVICE =
   'A nested call with `join: false`, with a lock with `once` that the outer work has taken, or with the lock of another request gets its own transaction. ' +
@@ -42,6 +50,40 @@ export function needsOwnTransaction(
   // The mark of `once` says that the work is saved. Only a lock around the outer call sets it after the commit.
   const canJoin = joinable?.request.isInWorkOf(lock) && joinable.hasIsolationLevelOf(request);
   return lock.hasOnce && !canJoin;
+}
+
+/** Whether the lock of a nested call is neither one of `outerCalls` nor one around their transaction. */
+export function hasOtherLock({ claim }: Request, outerCalls: readonly Call[], outer: GuardedTransaction): boolean {
+  const lock = heldLockOf(claim);
+  if (!lock) return !outerCalls.some((call) => call.claim.token === claim.token);
+  return !outerCalls.some((call) => isClaimOf(call.claim, lock)) && !outer.request.isInWorkOf(lock);
+}
+
+/**
+ * Resolves with true once the outer transaction awaits the calling code, and with false once its work has ended. A queue
+ * can start the task of another request in its async context, which must not be rolled back with it. But the call can't
+ * commit on its own before then, because the outer work may await it in a way that no stack trace shows.
+ */
+export async function waitUntilAwaited(outer: GuardedTransaction): Promise<boolean> {
+  const calls = openCalls();
+  const callsBetween = calls.slice(
+    0,
+    calls.findIndex(({ transaction }) => transaction === outer),
+  );
+  const canBeAwaited = callsBetween.every(({ transaction }) => transaction.request.isAwaited !== false);
+  for (let waitedMs = 0; ; waitedMs += AWAIT_CHECK_MS) {
+    const isAwaited = canBeAwaited && (await isAwaitedByCallback());
+    if (isAwaited || !outer.isOpen) return isAwaited;
+    if (waitedMs >= OUTER_WAIT_MS) throw notAwaited();
+    await waitAtMost(systemRuntime, AWAIT_CHECK_MS, outer.ended);
+  }
+}
+
+function notAwaited(): LockOptionsError {
+  const remedy =
+    `it has another lock than the outer \`fencedTransaction\`, which has neither visibly awaited it nor ended within ${OUTER_WAIT_MS / 1000} s. Its work has not run. ` +
+    'To join through a queue, a callback or an Observable, give it the outer transaction as `db`. To commit on its own, give it `join: false`.';
+  return new LockOptionsError('nested call of', 'fencedTransaction', remedy);
 }
 
 /** A bare token, as `@FencingToken()` injects it, has a known lock only in the async context of that lock. */

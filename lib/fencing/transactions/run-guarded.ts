@@ -8,12 +8,13 @@ import {
   cannotJoin,
   GuardedTransaction,
   guardedTransactions,
+  isAwaitedByCallback,
   openCalls,
   toError,
   type Call,
   type Request,
 } from './guarded-transaction.js';
-import { needsOwnTransaction, runBesideOuter, waitForOuter } from './nesting.js';
+import { hasOtherLock, needsOwnTransaction, runBesideOuter, waitForOuter, waitUntilAwaited } from './nesting.js';
 
 /** By `Database.exclusive`. */
 const lastTransactions = new WeakMap<object, Promise<unknown>>();
@@ -36,8 +37,9 @@ export async function runGuarded(db: any, request: Request): Promise<unknown> {
     throw new LockOptionsError('join', request.join, remedy);
   }
   const database = findLibrary(db).open(db);
+  if (openCalls().length === 0) return runInOrder(database, request);
   const outerCalls = openCalls().filter(({ transaction }) => poolOf(transaction.database) === poolOf(database));
-  if (outerCalls.length === 0) return runInOrder(database, request);
+  if (outerCalls.length === 0) return runInOrder(database, { ...request, isAwaited: await isAwaitedByCallback() });
 
   const joinable = outerCalls.find(
     ({ transaction }) => transaction.tx === database.handle || transaction.database.handle === database.handle,
@@ -46,9 +48,11 @@ export async function runGuarded(db: any, request: Request): Promise<unknown> {
   if (needsOwnTransaction(request, callsOfJoinable, joinable)) {
     return runBeside(outerCalls, (joinable && database.fork?.()) ?? database, request);
   }
-  if (joinable) return join(joinable, request);
   // A second transaction could wait for the connection or the rows of the first one, which waits for it.
-  throw cannotJoin();
+  if (!joinable) throw cannotJoin();
+  const mayJoin = !hasOtherLock(request, callsOfJoinable, joinable) || (await waitUntilAwaited(joinable));
+  if (mayJoin && joinable.isOpen) return join(joinable, request);
+  return runInOrder(database.fork?.() ?? database, request);
 }
 
 function join(transaction: GuardedTransaction, request: Request): Promise<unknown> {

@@ -145,6 +145,29 @@ export function testGuardedTransaction(subject: Subject): void {
       expect(await subject.total()).toBe(1);
     });
 
+    it('commits a call under another lock that a queue has started in the context of a failing transaction', async () => {
+      let queued!: Promise<unknown>;
+      const call = fenced(lock, async (tx) => {
+        const hasStarted = deferred();
+        queued = locks.withLock('refund', (refund) => (hasStarted.resolve(), fenced(refund, increment)));
+        await hasStarted.promise;
+        await subject.write(tx, 50);
+        throw FAILURE;
+      });
+      await expect(call).rejects.toBe(FAILURE);
+      await queued;
+      expect(await subject.total()).toBe(1);
+    });
+
+    it('rolls back a call under another lock that it has awaited', async () => {
+      const call = fenced(lock, async () => {
+        await locks.withLock('refund', (refund) => fenced(refund, increment));
+        throw FAILURE;
+      });
+      await expect(call).rejects.toBe(FAILURE);
+      expect(await subject.total()).toBe(0);
+    });
+
     it('lets nested calls join, and claims their keys too', async () => {
       await fenced(lock, async (outer) => {
         await increment(outer);

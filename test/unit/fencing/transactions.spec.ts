@@ -293,6 +293,72 @@ describe('A nested call', () => {
     expect(log).toEqual(['begin', 'commit']);
   });
 
+  describe('under another lock', () => {
+    const locks = new LockManager(new MemoryStore());
+    const locked = (db: object): Promise<unknown> =>
+      locks.withLock('refund', (lock) => fencedTransaction(db as any, lock, () => log.push('nested')));
+
+    it.each<[string, (call: () => Promise<unknown>, db: object) => unknown]>([
+      ['directly', (call) => call()],
+      ['with Promise.all', (call) => Promise.all([call(), setImmediate()])],
+      ['with Promise.allSettled', (call) => Promise.allSettled([call()])],
+      ['in a joined call', (call, db) => guarded(db, call)],
+      [
+        'in a transaction of another database',
+        (call) => guarded(createDb({ transaction: (run) => run(createGuard()) }), call),
+      ],
+      [
+        'only after other steps',
+        async (call) => {
+          const result = call();
+          for (let step = 0; step < 3; step++) await setImmediate();
+          await result;
+        },
+      ],
+    ])('joins if the outer call awaits it %s', async (_name, awaitIt) => {
+      const db = createDb();
+      await guarded(db, () => awaitIt(() => locked(db), db));
+      expect(log).toEqual(['begin', 'nested', 'commit']);
+    });
+
+    it.each<[string, (db: object) => Promise<unknown>]>([
+      ['its lock', (db) => locked(db)],
+      ['a bare token', (db) => guarded(db, () => log.push('nested'), { resource: 'b', token: 2 })],
+      ['another database', (db) => guarded(createDb({ transaction: (run) => run(createGuard()) }), () => locked(db))],
+    ])('commits after an outer call that does not await it, with %s', async (_name, start) => {
+      const db = createDb();
+      let task!: Promise<unknown>;
+      await guarded(db, async () => {
+        task = start(db);
+        for (let step = 0; step < 5; step++) await setImmediate();
+      });
+      await task;
+      expect(log).toEqual(['begin', 'commit', 'begin', 'nested', 'commit']);
+    });
+
+    it('saves nothing if the outer call awaits it through a callback, and names the remedies', async () => {
+      const db = createDb();
+      const call = guarded(
+        db,
+        () => new Promise((resolve, reject) => void locked(db).then((each) => resolve(each), reject)),
+      );
+      await expect(call).rejects.toThrow(/outer transaction as `db`.*`join: false`/);
+      expect(log).toEqual(['begin', 'rollback']);
+    });
+
+    it('joins through a callback if it has entered the outer lock again, as in the checkout of the manual', async () => {
+      const db = createDb();
+      const add = (): Promise<unknown> =>
+        locks.withLock('wallet', { reentrant: true }, (lock) =>
+          fencedTransaction(db as any, lock, () => log.push('nested')),
+        );
+      await locks.withLock(['order', 'wallet'], (lock) =>
+        fencedTransaction(db as any, lock, () => new Promise((resolve) => void add().then((each) => resolve(each)))),
+      );
+      expect(log).toEqual(['begin', 'nested', 'commit']);
+    });
+  });
+
   describe('with a lock with `once`', () => {
     const withOnce = (work: (lock: any) => Promise<unknown>): Promise<unknown> =>
       new LockManager(new MemoryStore()).withLock('event', { once: 'a' }, work);

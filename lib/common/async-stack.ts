@@ -1,0 +1,32 @@
+import { nextTick } from './runtime.js';
+
+const MOST_FRAMES = 400;
+
+/**
+ * Counts the calls of an async function that are known to await the calling code. The async context can't tell, because
+ * an event handler inherits it too. An async stack trace can: it lists the functions that await a call. It ends at
+ * callbacks and Observables, so 0 proves nothing.
+ */
+export async function countAwaitingCalls(functionName: string): Promise<number> {
+  // The callers start to await only after this function has returned its promise.
+  await Promise.resolve();
+  await new Promise<void>((resolve) => nextTick(resolve));
+  return readStackFrames().filter((frame) => frame.includes(`${functionName} (`)).length;
+}
+
+/** Bypasses the formatter of the application, because source maps give the frames of minified code other names. */
+function readStackFrames(): string[] {
+  const { stackTraceLimit } = Error;
+  const formatter: unknown = Reflect.get(Error, 'prepareStackTrace');
+  // Unlike an assignment, this does not throw if the application has frozen `Error`.
+  Reflect.set(Error, 'stackTraceLimit', MOST_FRAMES);
+  Reflect.set(Error, 'prepareStackTrace', formatFunctionNames);
+  const frames = String(new Error().stack).split('\n');
+  Reflect.set(Error, 'prepareStackTrace', formatter);
+  Reflect.set(Error, 'stackTraceLimit', stackTraceLimit);
+  return frames;
+}
+
+function formatFunctionNames(_: Error, frames: readonly NodeJS.CallSite[]): string {
+  return frames.map((frame) => `${frame.getFunctionName()} ()`).join('\n');
+}
