@@ -47,7 +47,16 @@ export class CallSpans implements CallTracer {
     span.setAttribute('lock.outcome', outcome);
     if (error instanceof LockBusyError) return;
     // The messages of lock errors contain keys.
-    const message = error instanceof LockError ? error.code : messageOf(String(error));
+    const message = error instanceof LockError ? error.code : describeError(error);
     span.setStatus({ code: this.otel.SpanStatusCode.ERROR, message });
+  }
+}
+
+/** Never throws, because the caller must get what its work has thrown. */
+function describeError(error: unknown): string {
+  try {
+    return messageOf(error instanceof Error ? String(error) : error);
+  } catch {
+    return 'an error without a text';
   }
 }
