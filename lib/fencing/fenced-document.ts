@@ -23,8 +23,10 @@ export async function fencedFindOne<Document = Record<string, any>>(
   checkFilter(filter);
   const token = tokenOf(lock);
   // A condition on `fence` would skip a claimed document, and find another one.
-  const document = await modify(collection, filter, { $max: { fence: token } }, token, { timestamps: false });
-  return document as Document | null;
+  const document = await modify(collection, filter, { $max: { fence: token } }, { timestamps: false });
+  if (document === null) return null;
+  await checkClaim(collection, document, token);
+  return withoutHiddenFence(collection, document) as Document;
 }
 
 /**
@@ -44,36 +46,50 @@ export async function fencedUpdateOne<Document = Record<string, any>>(
   const claimed = await fencedFindOne(collection, filter, { token });
   if (!claimed) return null;
   const id = { _id: claimed['_id'] };
-  const updated = await modify(collection, { $and: [filter, { ...id, fence: token }] }, update, token);
+  const updated = await modify(collection, { $and: [filter, { ...id, fence: token }] }, update);
   // This throws if the reason is a later claim.
   if (!updated) await fencedFindOne(collection, id, { token });
-  return updated as Document | null;
+  return (updated && withoutHiddenFence(collection, updated)) as Document | null;
 }
 
 async function modify(
   collection: Fields,
   filter: object,
   update: object,
-  token: number,
   modelOptions: object = {},
 ): Promise<Fields | null> {
   const isModel = collection['schema'] !== undefined;
   // The default format of the reply depends on the version of the driver.
   const options = isModel ? { lean: true, ...modelOptions } : { includeResultMetadata: true };
-  const path = collection['schema']?.path('fence');
-  // With `select: false`, Mongoose returns the field only on request.
-  const isHidden = (path?.selected ?? path?.options?.select) === false;
-  if (isHidden) Object.assign(options, { projection: '+fence' });
+  if (hidesFence(collection)) Object.assign(options, { projection: '+fence' });
   const reply = await collection['findOneAndUpdate'](filter, update, { returnDocument: 'after', ...options });
   const document = isModel ? reply : reply?.value;
-  if (document === null) return null;
-  const resource = `${collection['modelName'] ?? collection['collectionName']}:${document?._id}`;
-  if (document?._id !== undefined && isClaimed(document.fence, resource, token, 'the field `fence` of the document')) {
-    if (isHidden) delete document.fence;
-    return document;
-  }
+  if (document === null || document?._id !== undefined) return document;
+  throw unknownReply(collection);
+}
+
+async function checkClaim(collection: Fields, { _id, fence }: Fields, token: number): Promise<void> {
+  // With `sanitizeProjection`, no projection returns a hidden field. Tokens only rise, so a later read is safe.
+  const isLeftOut = fence === undefined && hidesFence(collection);
+  const [stored] = isLeftOut ? await collection['distinct']('fence', { _id }).read('primary') : [fence];
+  const resource = `${collection['modelName'] ?? collection['collectionName']}:${_id}`;
+  if (!isClaimed(stored, resource, token, 'the field `fence` of the document')) throw unknownReply(collection);
+}
+
+/** With `select: false`, Mongoose returns the field only on request. */
+function hidesFence(collection: Fields): boolean {
+  const path = collection['schema']?.path('fence');
+  return (path?.selected ?? path?.options?.select) === false;
+}
+
+function withoutHiddenFence(collection: Fields, document: Fields): Fields {
+  if (hidesFence(collection)) delete document['fence'];
+  return document;
+}
+
+function unknownReply(collection: Fields): LockOptionsError {
   const remedy = 'its reply lacks `_id` or the token. The field `fence` must be a number, and not immutable.';
-  throw new LockOptionsError('collection', collection, remedy);
+  return new LockOptionsError('collection', collection['modelName'] ?? collection, remedy);
 }
 
 function checkCollection(collection: Fields | undefined): void {

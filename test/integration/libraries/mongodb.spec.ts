@@ -10,6 +10,7 @@ import {
   MemoryStore,
   StaleTokenError,
 } from 'nestjs-fenced-lock';
+import { onTestFinished } from '../../support/on-test-finished.js';
 import { PHRASES } from '../../support/phrases.js';
 import { INSTALL_LIMIT_MS } from '../../../scripts/conda-forge.mjs';
 import { Snippets } from '../docs/snippets.js';
@@ -198,12 +199,17 @@ describe.each(['the driver', 'Mongoose'])('Guarded writes on MongoDB with %s', (
 
     if (library !== 'Mongoose') return;
 
-    it('works with a hidden field, and returns no hidden field', async () => {
-      const hidden = model({ fence: { type: Number, select: false }, secret: { type: String, select: false } });
-      await hidden.updateOne({ _id }, { secret: 'a' });
-      expect(await set(1, NEW, hidden)).toEqual({ _id, total: 1, __v: 0 });
-      await expect(set(2, OLD, hidden)).rejects.toThrow(StaleTokenError);
-    });
+    it.each([false, true])(
+      'works with a hidden field, and returns no hidden field (sanitizeProjection: %s)',
+      async (isOn) => {
+        db.set('sanitizeProjection', isOn);
+        onTestFinished(() => void db.set('sanitizeProjection', false));
+        const hidden = model({ fence: { type: Number, select: false }, secret: { type: String, select: false } });
+        await hidden.updateOne({ _id }, { secret: 'a' });
+        expect(await set(1, NEW, hidden)).toEqual({ _id, total: 1, __v: 0 });
+        await expect(set(2, OLD, hidden)).rejects.toThrow(StaleTokenError);
+      },
+    );
 
     it.each([
       {},
