@@ -336,6 +336,21 @@ describe('A nested call', () => {
       expect(log).toEqual(['begin', 'commit', 'begin', 'nested', 'commit']);
     });
 
+    it('does not join if only the transaction of another request awaits it', async () => {
+      const db = createDb();
+      const isQueued = deferred<() => void>();
+      const enqueue = (): Promise<unknown> =>
+        new Promise((resolve, reject) => isQueued.resolve(() => void locked(db).then(resolve, reject)));
+      const other = guarded(db, enqueue, { resource: 'b' });
+      const failing = guarded(db, async () => {
+        (await isQueued.promise)();
+        for (let step = 0; step < 5; step++) await setImmediate();
+        throw FAILURE;
+      });
+      await Promise.all([expect(failing).rejects.toBe(FAILURE), other]);
+      expect(log).toEqual(['begin', 'begin', 'rollback', 'begin', 'nested', 'commit', 'commit']);
+    });
+
     it('saves nothing if the outer call awaits it through a callback, and names the remedies', async () => {
       const db = createDb();
       const call = guarded(

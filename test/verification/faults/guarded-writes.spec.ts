@@ -34,11 +34,11 @@ describe('A holder that is paused between its last check of the lock and its wri
   });
 
   /** Starts a process that holds the lock, reads the account and checks the lock, and then pauses it. */
-  const pauseHolder = async (guard: Guard, how: 'two-steps' | 'one-transaction', url = ''): Promise<void> => {
+  const pauseHolder = async (guard: Guard, how: 'two-steps' | 'one-transaction'): Promise<void> => {
     account = new PostgresAccount(database.pool, key, guard);
     await account.open();
     holder = await ChildProcess.start(new URL('./fixtures/account-holder.ts', import.meta.url), {
-      args: [redis.url, url || database.server.url, key, guard],
+      args: [redis.url, database.server.url, key, guard],
     });
     ({ token } = await holder.next<{ token: number }>(({ token }) => token > 0));
     holder.send({ type: how });
@@ -125,9 +125,8 @@ describe('A holder that is paused between its last check of the lock and its wri
       expect(await account.balance()).toBe(2);
     });
 
-    it('is rolled back after idle_in_transaction_session_timeout, so no update is lost', async () => {
-      const timeout = encodeURIComponent('-c idle_in_transaction_session_timeout=3s');
-      await pauseHolder('claim', 'one-transaction', `${database.server.url}?options=${timeout}`);
+    it('is rolled back by the server if it stays paused, so no update is lost', async () => {
+      await pauseHolder('claim', 'one-transaction');
       const { fencingToken } = await acquireNext();
       await account.add(fencingToken);
 
