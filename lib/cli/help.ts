@@ -86,7 +86,7 @@ Lock store, as in forRoot():
   {
     commands: ['ls', 'status', 'run'],
     text: `Options of ls, status and run:
-  --quarantine <time>    as in forRoot(). Default the ttl, 0 with one node.`,
+  --quarantine <time>    as in forRoot(). Default the ttl.`,
   },
   {
     commands: ['status', 'run'],
@@ -101,6 +101,7 @@ Lock store, as in forRoot():
   --min-hold <time>      keep the key locked for at least this time. Default 0.
   --max-hold <time>      stop the command after this time. Default none.
   --grace <time>         time between SIGTERM and SIGKILL if the lock is lost. Default 5s.
+  --allow-eviction       accept a Redis that deletes keys when its memory is full. Default off.
   --pass-credentials     pass the address of the lock store to the command. Default off.`,
   },
   {

@@ -200,6 +200,7 @@ async function openRedis(
     const store = await connectRedis({
       nodes,
       ...context,
+      allowEviction: args.allowEviction,
       ...(args.nodeTimeout === undefined ? {} : { nodeTimeout: args.nodeTimeout }),
       ...(args.quarantine === undefined ? {} : { quarantine: args.quarantine }),
       ...(args.replicas === undefined ? {} : { replicas: args.replicas }),

@@ -63,6 +63,7 @@ export interface CliArguments {
   readonly lockOptions: LockOptions;
   readonly grace: Duration | undefined;
   readonly quarantine: Duration | undefined;
+  readonly allowEviction: boolean;
   readonly replicas: number | undefined;
   readonly passCredentials: boolean;
   /** For `run`: the command and its arguments after `--`. */
@@ -111,6 +112,7 @@ export const OPTIONS = {
   grace: { ...STRING, commands: ['run'] },
   quarantine: { ...STRING, commands: ['ls', 'status', 'run'] },
   replicas: { ...STRING, commands: ['status', 'run'] },
+  'allow-eviction': { ...FLAG, commands: ['run'] },
   'pass-credentials': { ...FLAG, commands: ['run'] },
 } as const;
 
@@ -210,6 +212,7 @@ export function parseArguments(args: readonly string[]): CliArguments | undefine
     grace: duration(values.grace),
     quarantine: duration(values.quarantine),
     replicas: values.replicas === undefined ? undefined : Number(values.replicas),
+    allowEviction: values['allow-eviction'] ?? false,
     passCredentials: values['pass-credentials'] ?? false,
     program,
   };

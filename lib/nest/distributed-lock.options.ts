@@ -61,15 +61,21 @@ export interface DistributedLockModuleOptions {
    */
   readonly nodeTimeout?: Duration;
   /**
-   * How long a node that has started without data grants no locks. It may have lost locks that are still held. If this
-   * is shorter than the longest `ttl` or `minHold` in use, a second holder is possible. Default: 0 with one node, the
-   * ttl of `defaults` with three or more. A number means seconds.
+   * How long a Redis node grants no locks after it was emptied, restarted or replaced, because it may have forgotten
+   * locks that are still held. A lock with a longer `ttl` or `minHold` can get a second holder. 0 switches the pause off,
+   * as for tests that flush Redis. With several nodes, or if you set it, a new server also begins with this pause.
+   * Default: the ttl of `defaults`. A number means seconds.
    */
   readonly quarantine?: Duration;
   /**
+   * Accepts a Redis that deletes keys when its memory is full. A key can then have two holders, and completed work can
+   * run again. Default: false, so such a server is refused.
+   */
+  readonly allowEviction?: boolean;
+  /**
    * For a Redis primary with replicas: how many of them must acknowledge a lock, or that its work is done, before it
    * counts. A replica that has done so keeps the lock when it is promoted. While fewer replicas answer, calls fail with
-   * `LockUnavailableError`, and held locks continue. Default: 0, so a failover can forget the latest locks.
+   * `LockUnavailableError`, and held locks continue. Default: 0, so new locks pause after a promotion.
    */
   readonly replicas?: number;
   /**
@@ -95,7 +101,7 @@ export interface DistributedLockModuleOptions {
 /** Stores the locks if neither `nodes` nor `store` is given. */
 export const DEFAULT_REDIS_URL = 'redis://localhost:6379';
 const MODULE_OPTIONS = [
-  ...['nodes', 'store', 'fallback', 'failover', 'namespace'],
+  ...['nodes', 'store', 'fallback', 'failover', 'namespace', 'allowEviction'],
   ...['defaults', 'nodeTimeout', 'quarantine', 'replicas', 'shutdownTimeout', 'leaderElections', 'telemetry'],
 ];
 /** Other modules take their connection to Redis under these names. */
@@ -127,6 +133,7 @@ export interface LockModuleSettings {
   readonly ttlMs: number;
   readonly nodeTimeout: Duration | undefined;
   readonly quarantine: Duration | undefined;
+  readonly allowEviction: boolean;
   readonly replicas: number | undefined;
   readonly shutdownTimeoutMs: number | undefined;
   readonly leaderElections: boolean;
@@ -147,8 +154,8 @@ export function toSettings(options: DistributedLockModuleOptions | undefined): L
     if (!MODULE_OPTIONS.includes(name)) throw new LockOptionsError('module option', name, adviseOnUnknown(name));
   }
   const { nodes = [DEFAULT_REDIS_URL], store, fallback, namespace, nodeTimeout, quarantine, replicas } = options;
-  const { defaults = {}, shutdownTimeout, leaderElections = true, telemetry = false } = options;
-  for (const [name, value] of Object.entries({ leaderElections, telemetry })) {
+  const { defaults = {}, shutdownTimeout, leaderElections = true, telemetry = false, allowEviction = false } = options;
+  for (const [name, value] of Object.entries({ leaderElections, telemetry, allowEviction })) {
     if (typeof value !== 'boolean') throw new LockOptionsError(name, value, 'give true or false.');
   }
   if (nodeTimeout !== undefined) toMs('nodeTimeout', nodeTimeout, 1);
@@ -156,7 +163,8 @@ export function toSettings(options: DistributedLockModuleOptions | undefined): L
   checkReplicas(replicas);
   if (namespace !== undefined) checkNamespace(namespace);
   if (store !== undefined) {
-    for (const [name, value] of Object.entries({ nodes: options.nodes, nodeTimeout, quarantine, replicas, fallback })) {
+    const forRedis = { nodes: options.nodes, nodeTimeout, quarantine, replicas, fallback };
+    for (const [name, value] of Object.entries({ ...forRedis, allowEviction: options.allowEviction })) {
       if (value === undefined) continue;
       const remedy = 'it is for Redis nodes and cannot go with `store`; give one or the other.';
       throw new LockOptionsError(name, value, remedy);
@@ -173,6 +181,7 @@ export function toSettings(options: DistributedLockModuleOptions | undefined): L
     ttlMs: toDefaultSettings(defaults).ttlMs,
     nodeTimeout,
     quarantine,
+    allowEviction,
     replicas,
     leaderElections,
     telemetry,

@@ -19,10 +19,12 @@ export interface NestjsLocksStoreOptions {
   /** How long a node may take to respond. A number means seconds. */
   readonly nodeTimeout?: Duration;
   /**
-   * How long a node that has started without data grants no locks. With three or more nodes, set it to the longest ttl
-   * in use. Default: 30 s, 0 with one node. A number means seconds.
+   * How long a node that may have forgotten locks grants none. With three or more nodes, set it to the longest ttl in
+   * use. Default: 30 s. A number means seconds.
    */
   readonly quarantine?: Duration;
+  /** Accepts a Redis that deletes keys when its memory is full, which can give a key two holders. Default: false. */
+  readonly allowEviction?: boolean;
 }
 
 /** The class `LocksStorage` of `@nestjs/locks`. This package does not import it. */
@@ -39,7 +41,7 @@ export interface NestjsLocksStoreAsyncOptions extends Pick<FactoryProvider, 'inj
 }
 
 const STORE = Symbol('nestjs-fenced-lock: store for @nestjs/locks');
-const OPTIONS = ['nodes', 'namespace', 'nodeTimeout', 'quarantine'];
+const OPTIONS = ['nodes', 'namespace', 'nodeTimeout', 'quarantine', 'allowEviction'];
 
 const logger = new Logger('NestjsLocksStoreModule');
 
@@ -106,11 +108,12 @@ function openStore(options: NestjsLocksStoreOptions): Promise<LockStore> {
     const remedy = `known are ${OPTIONS.join(', ')}. PostgreSQL is not supported, because @nestjs/locks would notice a lost connection too late.`;
     throw new LockOptionsError('option of NestjsLocksStoreModule', name, remedy);
   }
-  const { nodes, namespace, nodeTimeout, quarantine } = options;
+  const { nodes, namespace, nodeTimeout, quarantine, allowEviction = false } = options;
   if (namespace !== undefined) checkNamespace(namespace);
   return connectRedis({
     nodes,
     namespace,
+    allowEviction,
     ttlMs: toDefaultSettings({}).ttlMs,
     log: toSafeLog((message: string) => logger.warn(message)),
     ...(nodeTimeout === undefined ? {} : { nodeTimeout }),

@@ -1,8 +1,5 @@
+import { describeDataLoss } from '../../stores/support/data-loss.js';
 import type { JobContext } from '../job.js';
-
-const MESSAGE =
-  'The lock store has lost data: the record of a scheduled job is gone. Completion markers of `once` and pauses of jobs can be gone too, so completed work can run again. ' +
-  'The usual causes are `cache.clear()` or FLUSHDB on the same Redis, eviction, and a restart without persistence. See "The lock store has lost data" in docs/runbook.md.';
 
 /** What this instance knows of a record that the store has had. */
 interface Sighting {
@@ -20,7 +17,7 @@ export class DataLossWarning {
   #warnedAt = Number.NEGATIVE_INFINITY;
 
   constructor(
-    private readonly context: Pick<JobContext, 'log'>,
+    private readonly context: Pick<JobContext, 'log' | 'store'>,
     private readonly now: () => number,
   ) {}
 
@@ -38,6 +35,13 @@ export class DataLossWarning {
     const isReported = sighting.lastAt <= this.#warnedAt;
     if (isReported || this.now() >= sighting.keptUntil) return;
     this.#warnedAt = this.now();
-    this.context.log.warn(MESSAGE);
+    void this.#warn(this.now() - sighting.lastAt);
+  }
+
+  /** One Redis reports a loss itself, together with its pause. */
+  async #warn(seenAgoMs: number): Promise<void> {
+    const { store, log } = this.context;
+    if (store.reportDataLoss && (await store.reportDataLoss(seenAgoMs))) return;
+    log.warn(describeDataLoss('the record of a scheduled job is gone.'));
   }
 }

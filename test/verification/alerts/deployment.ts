@@ -116,18 +116,14 @@ export class Deployment {
   /** Returns a store that is Redlock on three new nodes until their quarantine ends, and the shared one afterwards. */
   onNewNodes(quarantineEndsAt: number): LockStore {
     const log = (line: string): void => void this.warnings.push(line);
-    const quarantineLog = new QuarantineLog(systemRuntime.clock, log);
+    const quarantineLog = new QuarantineLog(3, systemRuntime.clock, log);
     const leftMs = (): number => quarantineEndsAt - Date.now();
     const nodes = ['a', 'b', 'c'].map((name) => {
       quarantineLog.found(name, leftMs());
       return promisedNode(name, async () => ({ status: 'quarantined', remainingMs: leftMs() }));
     });
     quarantineLog.endStartup();
-    const redlock = new RedlockStore(
-      nodes,
-      { ...toNodeTimes(nodes.length, toDefaultSettings({})), log },
-      systemRuntime,
-    );
+    const redlock = new RedlockStore(nodes, { ...toNodeTimes(toDefaultSettings({})), log }, systemRuntime);
     const current = (): RedlockStore | MemoryStore => (leftMs() > 0 ? redlock : this.memory);
     return withMethods(this.memory, {
       acquire: (...args) => current().acquire(...args),

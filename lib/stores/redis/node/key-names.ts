@@ -21,6 +21,7 @@ import type { NodeVerb } from './lock-node.js';
  *   lock:{%probe}:data         a random id of the data of this server, only with a fallback
  *   lock:turn:<process>        the channel for hand-offs to one process
  *   lock:marker                shows that the node has kept its data
+ *   lock:origin                which data and which server process the marker belongs to
  *   lock:protocol              the highest protocol version that an instance has used here
  * With a namespace, they begin with `lock:<namespace>:`. Never change them: all versions must exclude each other.
  */
@@ -48,6 +49,10 @@ export function rootOf(namespace: string | undefined): string {
  */
 export function markerName(root = ROOT): string {
   return `${root}marker`;
+}
+
+export function originName(root: string): string {
+  return `${root}origin`;
 }
 
 export function protocolName(root: string): string {

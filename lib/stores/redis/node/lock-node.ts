@@ -71,6 +71,19 @@ export const PING: NodeRequest = { verb: 'ping', key: '', owner: '', ttlMs: 0, m
 /** A ping with a ttl fails if the node refuses writes. */
 export const WRITING_PING: NodeRequest = { ...PING, ttlMs: 1 };
 
+/** Whether this reply is only true if the node has forgotten nothing: a grant, or the answer that work is not done. */
+export function reliesOnData({ verb, minToken }: NodeRequest, { status }: NodeReply): boolean {
+  if (verb === 'isDone') return status === 'no';
+  return status === 'yes' && (verb === 'acquire' || verb === 'queue' || (verb === 'share' && minToken > 0));
+}
+
+/** Whether this reply says that the lock of a holder is gone. */
+export function missesLock({ verb }: NodeRequest, { status }: NodeReply): boolean {
+  return status === 'no' && HOLDER_VERBS.has(verb);
+}
+
+const HOLDER_VERBS = new Set<NodeVerb>(['renew', 'renewShared', 'release', 'unshare', 'markDone', 'transfer']);
+
 /** A node may take at most this part of the ttl to answer. Otherwise too little of the lease would be left. */
 export const TIMEOUTS_PER_TTL = 3;
 
@@ -104,7 +117,7 @@ export interface RefusalReply {
   readonly lastDone?: string;
 }
 
-/** The node has lost its data, and grants no locks for this time. */
+/** The node may have forgotten locks, and grants none for this time. */
 export interface QuarantineReply {
   readonly status: 'quarantined';
   readonly remainingMs: number;
@@ -185,6 +198,8 @@ export interface LockNode extends PrimaryNode {
   readonly clock?: ServerClock | undefined;
   /** Returns why the server can't store locks safely, such as a setting that lets it delete them. Undefined if it can. */
   configurationError?(): Failure | undefined;
+  /** As in `LockStore`. */
+  reportDataLoss?(withinMs: number): Promise<boolean>;
   /** The replicas of its primaries, as last seen. Empty if it has none, and needs none. */
   readonly replicas?: readonly ReplicaHealth[];
   /** Updates `replicas`, and returns why they keep the node from granting locks, if they do. Never rejects. */

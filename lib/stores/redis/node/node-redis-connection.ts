@@ -87,6 +87,10 @@ export abstract class NodeRedisCommands extends EventEmitter {
     return this.send(['INFO', ...sections]);
   }
 
+  config(subcommand: 'GET', pattern: string): Promise<unknown> {
+    return this.send(['CONFIG', subcommand, pattern]);
+  }
+
   cluster(subcommand: string): Promise<unknown> {
     return this.send(['CLUSTER', subcommand]);
   }

@@ -1,44 +1,56 @@
 import { formatEnd } from '../../../common/errors.js';
+import { formatDuration } from '../../../common/format-duration.js';
 import type { Clock } from '../../../common/runtime.js';
+import { describeDataLoss } from '../../support/data-loss.js';
 
-/** Each reply gives a slightly different end of the same quarantine, because replies take time. */
-const TOLERANCE_MS = 2000;
-
-/** Logs each quarantine of the nodes of one store once. Those that are found at startup share one line. */
+/** Logs the quarantines of the nodes of one store. Those that are found at startup share one line. */
 export class QuarantineLog {
-  /** When the last known quarantine of each node ends, on the monotonic clock. */
-  readonly #ends = new Map<string, number>();
-  #isStarting = true;
+  /** When the quarantine of each node ends, on the monotonic clock. Undefined after the startup. */
+  #foundAtStartup: Map<string, number> | undefined = new Map();
 
   constructor(
+    private readonly nodeCount: number,
     private readonly clock: Clock,
     private readonly log: (message: string) => void,
   ) {}
 
-  /** Must be called for each reply that says that the node is in quarantine. */
+  /** Reports a quarantine whose cause this instance has not seen. */
   found(node: string, remainingMs: number): void {
-    const endsAt = this.clock.monotonic() + remainingMs;
-    if (endsAt <= (this.#ends.get(node) ?? Number.NEGATIVE_INFINITY) + TOLERANCE_MS) return;
-    this.#ends.set(node, endsAt);
-    if (!this.#isStarting) this.#report([node]);
+    if (this.#foundAtStartup) this.#foundAtStartup.set(node, this.clock.monotonic() + remainingMs);
+    else this.#reportFound([node], remainingMs);
+  }
+
+  /** Reports that a node lacks what this instance has known, or may do so. */
+  lost(node: string, loss: 'all data' | 'latest writes', remainingMs: number, hasFallback: boolean): void {
+    const pause = remainingMs > 0 ? ` ${this.#describePause('It grants', remainingMs)}` : '';
+    const subject = `Redis node ${node}`;
+    if (loss === 'latest writes')
+      this.log(`${subject} has restarted or was replaced, and may lack the latest writes.${pause}`);
+    else if (this.nodeCount > 1 || hasFallback) this.log(`${subject} has lost its data.${pause}`);
+    else this.log(describeDataLoss(`${subject} was emptied, or has restarted without its data.${pause}`));
   }
 
   /** Must be called when the nodes have answered their first request, or have had the time for it. */
   endStartup(): void {
-    this.#isStarting = false;
-    if (this.#ends.size > 0) this.#report([...this.#ends.keys()].sort());
+    const ends = this.#foundAtStartup;
+    this.#foundAtStartup = undefined;
+    if (ends?.size) this.#reportFound([...ends.keys()].sort(), Math.max(...ends.values()) - this.clock.monotonic());
   }
 
-  #report(nodes: readonly string[]): void {
-    const endsAt = Math.max(...nodes.map((node) => this.#ends.get(node)!));
-    const end = formatEnd(this.clock.wall() + endsAt - this.clock.monotonic());
+  #reportFound(nodes: readonly string[], remainingMs: number): void {
     const [subject, refusal] =
       nodes.length === 1
-        ? [`Redis node ${nodes.join()} has`, 'It grants none']
-        : [`The Redis nodes ${nodes.join(', ')} have`, 'These nodes grant none'];
+        ? [`Redis node ${nodes.join()} has`, 'It grants']
+        : [`The Redis nodes ${nodes.join(', ')} have`, 'They grant'];
     this.log(
-      `${subject} started without data, and may have forgotten locks. ${refusal} until they have expired, at ${end}. ` +
-        "Nothing has to be repaired, but don't restart another node before that.",
+      `${subject} started without data, or without the latest writes. ${this.#describePause(refusal, remainingMs)}`,
     );
+  }
+
+  #describePause(refusal: string, remainingMs: number): string {
+    const duration = formatDuration(Math.max(1, Math.ceil(remainingMs / 1000)) * 1000);
+    const end = formatEnd(this.clock.wall() + remainingMs);
+    const advice = this.nodeCount > 1 ? " Nothing has to be repaired, but don't restart another node before that." : '';
+    return `${refusal} no locks for ${duration}, until forgotten ones have expired at ${end}.${advice}`;
   }
 }

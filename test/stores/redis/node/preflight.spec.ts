@@ -227,64 +227,14 @@ describe('The Redis version', () => {
   });
 });
 
-describe('An eviction policy other than noeviction', () => {
-  const setPolicy = (server: RedisServer, policy: string): Promise<unknown> =>
-    withAdmin(server, (redis) => redis.config('SET', 'maxmemory-policy', policy));
-
-  afterEach(() => setPolicy(servers[0]!, 'noeviction'));
-
-  it.each(['allkeys-lru', 'volatile-ttl'])('is logged in one line: %s', async (policy) => {
-    const [one, other, third] = servers as [RedisServer, RedisServer, RedisServer];
-    await setPolicy(one, policy);
-    await open([one.url, other.url, third.url]);
-    expect(logged).toEqual([
-      `Redis node 127.0.0.1:${one.port} can delete locks when its memory is full, and then a second caller gets a lock that is still held. Set maxmemory-policy to noeviction; it is ${policy}.`,
-    ]);
-  });
-
-  it('is not logged again for each new connection', async () => {
-    const [one] = servers as [RedisServer];
-    await setPolicy(one, 'allkeys-lru');
-    const proxy = await TcpProxy.start(one.port);
-    ends.push(() => proxy.close());
-    const store = await open([proxy.url()]);
-    await new Promise((nodeUp) => {
-      store.observe({ nodeUp, nodeDown: () => undefined, failoverStateChanged: () => undefined });
-      proxy.reset();
-    });
-    await setPolicy(one, 'allkeys-lfu');
-    proxy.reset();
-    await eventually(() => expect(logged.at(-1)).toContain('allkeys-lfu'));
-    expect(logged.filter((line) => line.includes('allkeys-lru'))).toHaveLength(1);
-  });
-
-  it('is logged when a node that was down at startup is connected', async () => {
-    const [one, other, third] = servers as [RedisServer, RedisServer, RedisServer];
-    const proxy = await TcpProxy.start(one.port);
-    ends.push(() => proxy.close());
-    await setPolicy(one, 'allkeys-lru');
-    proxy.cut();
-    await open([proxy.url(), other.url, third.url]);
-    expect(logged).toEqual([expect.stringContaining(PHRASES.unreachable)]);
-    await proxy.pass();
-    await eventually(() => expect(logged.at(-1)).toContain('it is allkeys-lru'));
-  });
-
-  it('is logged for each server of a Cluster', async () => {
-    const last = cluster!.servers.at(-1)!;
-    await setPolicy(last, 'allkeys-random');
-    ends.push(() => setPolicy(last, 'noeviction'));
-    await open([kept(await cluster!.connect())]);
-    expect(logged).toEqual([expect.stringContaining('allkeys-random')]);
-  });
-});
-
 describe('The preflight check', () => {
-  it('sends no commands after startup, and leaves only the protocol version behind', async () => {
+  it('sends no commands after startup, and leaves only the protocol version, the marker and the origin behind', async () => {
     const [one] = servers as [RedisServer];
     await withAdmin(one, (redis) => redis.flushall());
     const store = await open([one.url]);
-    expect(await withAdmin(one, (redis) => redis.keys('*'))).toEqual(['lock:protocol']);
+    expect(await withAdmin(one, (redis) => redis.keys('*'))).toEqual(
+      expect.arrayOf(expect.stringMatching(/^lock:(protocol|marker|origin)$/)),
+    );
     await withAdmin(one, (redis) => redis.config('RESETSTAT'));
     for (let round = 0; round < 50; round++) {
       await store.acquire(`key:${round}`, 'o', TTL_MS);

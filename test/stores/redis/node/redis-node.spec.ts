@@ -6,7 +6,6 @@ import { systemRuntime } from '../../../../lib/common/runtime.js';
 import type { StoreObserver } from '../../../../lib/stores/lock-store.js';
 import { connect } from '../../../../lib/stores/redis/node/connection.js';
 import type { NodeReply, NodeRequest } from '../../../../lib/stores/redis/node/lock-node.js';
-import { QuarantineLog } from '../../../../lib/stores/redis/node/quarantine-log.js';
 import { RedisNode } from '../../../../lib/stores/redis/node/redis-node.js';
 import { eventually } from '../../../support/eventually.js';
 import { expectNoTimers, TimerWatch } from '../../../support/processes/leaks.js';
@@ -202,18 +201,6 @@ describe('RedisNode', () => {
     expect(await admin.exists('lock:{a}')).toBe(0);
     expect(await askNode(node, acquire('a'), SLOW)).toEqual({ status: 'yes', token: TOKEN });
     expect(logged[1]).toMatch(/^Redis node \S+ is connected again$/);
-  });
-
-  it('logs the end of the quarantine after the server started without data', async () => {
-    const { client, name, own } = await connect({ host: '127.0.0.1', port: server.port }, 0);
-    const log = (message: string): void => void logged.push(message);
-    const quarantineLog = new QuarantineLog(systemRuntime.clock, log);
-    quarantineLog.endStartup();
-    const settings = { name, own, retentionMs: TTL_MS, quarantineMs: TTL_MS, log, quarantineLog };
-    opened.push(new RedisNode(client, settings, systemRuntime.timers));
-    await eventually(() =>
-      expect(logged).toEqual([expect.stringMatching(`${PHRASES.startedWithoutData}.* at \\d{4}-.* UTC\\.`)]),
-    );
   });
 
   it('reports a failure only after `send` has returned', async () => {

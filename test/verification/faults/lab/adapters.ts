@@ -98,14 +98,13 @@ const MUTATIONS: readonly Adapter[] = [
     open: leaseFromReply,
     backend: 'single redis',
     nodes: 1,
-    quarantineMs: 0,
   },
 ];
 
 export const ADAPTERS: readonly Adapter[] = [
   { ...ours, id: 'ours-3', name: 'ours, 3 nodes', backend: 'redis', nodes: 3, open: onRedis },
   { ...ours, id: 'ours-5', name: 'ours, 5 nodes', backend: 'redis', nodes: 5, open: onRedis },
-  { ...ours, id: 'ours-1', name: 'ours, 1 node', backend: 'single redis', nodes: 1, open: onRedis, quarantineMs: 0 },
+  { ...ours, id: 'ours-1', name: 'ours, 1 node', backend: 'single redis', nodes: 1, open: onRedis },
   {
     ...withoutRedis,
     id: 'ours-pg',

@@ -12,7 +12,6 @@ export type LimitName =
   | 'minority' // throughput ≥ 80 % of the baseline, 95 of 100 releases ≤ 50 ms
   | 'kill' // next grant ≤ 0.1 s after the server frees the key
   | 'immediate' // notified ≤ 50 ms after the fault, overlap ≤ 20 ms
-  | 'notified by renewal' // like renewal, but two holders are possible
   | 'notified by deadline' // like deadline, but two holders are possible
   | 'no losses'
   | 'no overlap';
@@ -43,7 +42,7 @@ export const MARGIN_MS = 30;
 export function notificationLimitMs(name: LimitName): number | undefined {
   if (name === 'after pause' || name === 'after pause in write' || name === 'immediate') return NOTIFICATION_MS;
   if (name === 'deadline' || name === 'notified by deadline') return TTL_MS - DRIFT_MS;
-  return name === 'renewal' || name === 'notified by renewal' ? RENEWAL_MS : undefined;
+  return name === 'renewal' ? RENEWAL_MS : undefined;
 }
 
 /** Returns the time within which the next lock must be granted after the fault. Undefined if this limit does not include one. */
@@ -136,7 +135,6 @@ const LIMITS: Record<LimitName, (checker: LimitChecker) => Violation[]> = {
   ],
   kill: (j) => [j.grantWithin(j.f.nextGrantMs, j.adapter.lockedAfterKillMs + KILL_MS, 'after the holder was killed')],
   immediate: (j) => [j.notifiedWithin(NOTIFICATION_MS, 'after the fault'), ...j.overlapAtMost(PAUSE_OVERLAP_MS)],
-  'notified by renewal': (j) => [j.notifiedWithin(RENEWAL_MS, 'after the fault')],
   'notified by deadline': (j) => [j.notifiedWithin(TTL_MS - DRIFT_MS, 'after the fault')],
   'no losses': (j) => [
     j.f.losses > 0 && `${j.f.losses} locks were reported as lost without a reason`,

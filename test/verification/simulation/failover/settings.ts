@@ -19,10 +19,15 @@ export interface Settings {
   readonly failover: FailoverSettings;
 }
 
+/** One node has no quarantine here, because that would hide the faults of the fallback's own guard against restarts. */
+function timesOf(nodes: number, ttlMs: number): ReturnType<typeof toNodeTimes> {
+  return toNodeTimes(nodes === 1 ? { ttlMs, quarantine: 0 } : { ttlMs });
+}
+
 /** The defaults of `forRoot`. Some locks have a ttl of 4 or 20 times the default. */
 export function defaultSettings(nodes: number, prng: Prng): Settings {
   const { ttlMs } = toDefaultSettings({});
-  const { nodeTimeoutMs, quarantineMs } = toNodeTimes(nodes, { ttlMs });
+  const { nodeTimeoutMs, quarantineMs } = timesOf(nodes, ttlMs);
   const failover = toFailoverSettings();
   return {
     ttls: prng.pick([[1], [1, 4], [1, 4], [1, 1, 1, 20]]).map((factor) => (factor * ttlMs) / TIME_SCALE),
@@ -51,7 +56,7 @@ export function hastySettings(nodes: number, prng: Prng): Settings {
   return {
     ttls,
     nodeTimeoutMs: defaults.nodeTimeoutMs,
-    quarantineMs: toNodeTimes(nodes, { ttlMs: ttls[0]! }).quarantineMs,
+    quarantineMs: timesOf(nodes, ttls[0]!).quarantineMs,
     failover: {
       ...defaults.failover,
       leaseMs: prng.pick([300, 600]),

@@ -2,6 +2,7 @@ import type { Server } from '../network-link.js';
 import type { Prng } from '../prng.js';
 import type { Timeline } from '../timeline.js';
 import type { ModelNode } from '../tokens/model-node.js';
+import { ForgetfulNode } from './forgetful-redis.js';
 import type { Instance } from './instance.js';
 
 export interface SimulatedNode {
@@ -53,7 +54,10 @@ export const FAULT_KINDS = [
   'pause during renewal',
 ] as const;
 
-export type FaultKind = (typeof FAULT_KINDS)[number];
+/** For one Redis with the default quarantine. No instance dies, because its successor could ask first after a loss. */
+export const FORGETTING_KINDS = [...FAULT_KINDS.filter((kind) => kind !== 'death'), 'flush', 'old data'] as const;
+
+export type FaultKind = (typeof FAULT_KINDS | typeof FORGETTING_KINDS)[number];
 
 /** Causes random faults at random times. */
 export class Faults {
@@ -90,6 +94,12 @@ export class Faults {
         return this.#failNodes(nodes, durationMs);
       case 'one node':
         return this.#failNodes([prng.pick(nodes)], durationMs);
+      case 'flush':
+        trace('n0 is flushed');
+        nodes[0]!.node.forgetAll();
+        return this.targets.onDataLoss();
+      case 'old data':
+        return this.#goBackToPresentData(durationMs);
       case 'pause':
         trace(`${process.name} is paused for ${durationMs.toFixed(1)} ms`);
         return process.pause(durationMs);
@@ -129,10 +139,17 @@ export class Faults {
     }
   }
 
-  #failNodes(failed: readonly SimulatedNode[], durationMs: number): void {
+  /** A restart from a snapshot, or the promotion of a replica that lags. */
+  #goBackToPresentData(durationMs: number): void {
+    const { prng, nodes, timeline } = this.targets;
+    const restore = nodes[0]!.node.snapshot();
+    timeline.schedule(prng.between(0, this.settings.ttlMs), () => this.#failNodes(nodes, durationMs, restore));
+  }
+
+  #failNodes(failed: readonly SimulatedNode[], durationMs: number, restore?: () => void): void {
     const { prng, nodes, instances, timeline, trace, onDataLoss } = this.targets;
-    const fault = prng.pick(['frozen', 'down'] as const);
-    const losesData = this.settings.dataLoss && fault === 'down' && prng.chance(0.6);
+    const fault = restore ? 'down' : prng.pick(['frozen', 'down'] as const);
+    const losesData = restore !== undefined || (this.settings.dataLoss && fault === 'down' && prng.chance(0.6));
     const names = failed.map((each) => `n${nodes.indexOf(each)}`).join('+');
     trace(`${names} ${fault} for ${durationMs.toFixed(1)} ms${losesData ? ', with data loss' : ''}`);
     const connections = failed.flatMap((each) =>
@@ -147,7 +164,9 @@ export class Faults {
       trace(`${names} works again`);
       for (const { server, node } of failed) {
         server[fault] = false;
-        if (losesData) node.forgetAll();
+        if (restore) restore();
+        else if (losesData) node.forgetAll();
+        if (fault === 'down' && node instanceof ForgetfulNode) node.replaceProcess();
         if (fault === 'down') server.restarts = (server.restarts ?? 0) + 1;
       }
       if (losesData) onDataLoss();

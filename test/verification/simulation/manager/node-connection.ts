@@ -1,7 +1,9 @@
+import type { Failure } from '../../../../lib/common/failure.js';
 import { releaseChannel } from '../../../../lib/stores/redis/node/key-names.js';
 import {
   type BatchRenewalHandler,
   type LockNode,
+  type NodeReply,
   type NodeRequest,
   type RenewalBatch,
   type ReplyHandler,
@@ -108,10 +110,14 @@ export class NodeConnection implements LockNode {
       return queueMicrotask(() => handler.onFailure(this, { reason: 'not connected' }));
     }
     const call = this.#startCall({ request, timeoutMs, handler });
+    const deliver = (reply: NodeReply | Failure): void => {
+      if ('reason' in reply) return void (call.timedOut || handler.onFailure(this, reply));
+      if (call.timedOut) handler.onLateReply(this, reply);
+      else handler.onReply(this, reply);
+    };
     this.link.send(
-      () => this.node.serve(request),
-      (reply) =>
-        this.#onReply(call, () => (call.timedOut ? handler.onLateReply(this, reply) : handler.onReply(this, reply))),
+      this.prepare(request),
+      (reply) => this.screen(request, reply, (screened) => this.#onReply(call, () => deliver(screened))),
       request.verb === 'renew' || request.verb === 'renewShared' ? this.#renewalDelayMs() : 0,
     );
   }
@@ -185,6 +191,7 @@ export class NodeConnection implements LockNode {
   reconnected(): void {
     this.disconnected();
     this.process.run(() => {
+      this.connectionReady();
       this.#onRecovery();
       for (const channel of this.#subscriptions.keys()) this.#sendSubscribe(channel);
     });
@@ -194,6 +201,19 @@ export class NodeConnection implements LockNode {
     this.#releaseListeners.clear();
     this.#subscriptions.clear();
     this.#confirmed.clear();
+  }
+
+  protected connectionReady(): void {
+    // The node itself knows when it has lost its data.
+  }
+
+  /** Returns what the node does when the request arrives. */
+  protected prepare(request: NodeRequest): () => NodeReply {
+    return () => this.node.serve(request);
+  }
+
+  protected screen(_request: NodeRequest, reply: NodeReply, deliver: (reply: NodeReply | Failure) => void): void {
+    deliver(reply);
   }
 
   #startCall(settings: Pick<Call, 'request' | 'timeoutMs' | 'handler'>): Call {

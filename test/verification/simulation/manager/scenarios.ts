@@ -17,6 +17,7 @@ import {
   UncheckedReleaseNode,
   UncheckedTransferNode,
 } from '../tokens/mutations.js';
+import { AnonymousNode } from './forgetful-redis.js';
 import type { NodeConnection } from './node-connection.js';
 
 /** A lock as its holder uses it. `onRenewed` is called after each renewal. */
@@ -31,6 +32,8 @@ export interface Mutation {
   readonly quarantine?: false;
   /** `false`: no node restarts without data. */
   readonly dataLoss?: false;
+  /** One Redis with default options is flushed, restarts with or without old data, or is replaced by a replica. */
+  readonly forgets?: true;
   /** Most jobs do named work with the option `once`. */
   readonly once?: true;
   /** Most jobs use the option `slots`, with different numbers. */
@@ -71,6 +74,9 @@ export interface Scenario extends Mutation {
 /** The correct code. No run may violate an invariant. */
 export const SCENARIOS: readonly Scenario[] = [
   { name: 'manager on one Redis', nodes: 1, runs: 400 },
+  { name: 'manager on one Redis that forgets', nodes: 1, runs: 400, forgets: true },
+  { name: 'manager with once on one Redis that forgets', nodes: 1, runs: 100, forgets: true, once: true },
+  { name: 'manager with a leader on one Redis that forgets', nodes: 1, runs: 100, forgets: true, leader: true },
   { name: 'manager on three nodes', nodes: 3, runs: 100 },
   { name: 'manager on five nodes', nodes: 5, runs: 50 },
   { name: 'manager with turns at a hot key on three nodes', nodes: 3, runs: 100, hotKey: true },
@@ -246,6 +252,22 @@ export const MUTATIONS: readonly Mutated<Scenario>[] = [
     useLock: (lock, ttlMs, process) => new LeaseFromReply(lock, ttlMs, process),
   },
   { name: 'manager without quarantine', breaks: 'two holders', runs: 200, quarantine: false },
+  {
+    name: 'manager on one Redis that forgets, without quarantine',
+    breaks: 'two holders',
+    runs: 200,
+    nodes: 1,
+    forgets: true,
+    quarantine: false,
+  },
+  {
+    name: 'manager on one Redis that forgets, without a run id',
+    breaks: 'two holders',
+    runs: 400,
+    nodes: 1,
+    forgets: true,
+    Node: AnonymousNode,
+  },
   { name: 'manager, release without owner check', breaks: 'two holders', runs: 100, Node: UncheckedReleaseNode },
   { name: 'manager with late timers', breaks: 'took too long', runs: 100, runtime: withLateTimers },
   { name: 'manager with lost timers', breaks: 'did not end', runs: 100, runtime: withLostTimers },

@@ -61,7 +61,7 @@ class LingeringConnection extends NodeConnection {
 
 /** Redis nodes that never fail. */
 export function steadyRedis(timeline: Timeline, count: number): Connect {
-  const times = toNodeTimes(count, { ttlMs: DEFAULT_TTL_MS });
+  const times = toNodeTimes({ ttlMs: DEFAULT_TTL_MS });
   const nodes = Array.from({ length: count }, () => {
     const settings = { retentionMs: FENCE_RETENTION_MS, quarantineMs: times.quarantineMs };
     const node = new ModelNode(settings, () => Math.floor(EPOCH_MS + timeline.nowMs));

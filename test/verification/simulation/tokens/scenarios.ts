@@ -51,8 +51,8 @@ export interface Conditions {
 }
 
 /** Returns the times of a run, in ms. */
-export function timesOf({ nodes, quarantineMs, longTtlMs = TTL_MS, minHoldMs = TTL_MS }: Conditions): Times {
-  const defaults = toNodeTimes(nodes, { ttlMs: DEFAULT_TTL_MS });
+export function timesOf({ quarantineMs, longTtlMs = TTL_MS, minHoldMs = TTL_MS }: Conditions): Times {
+  const defaults = toNodeTimes({ ttlMs: DEFAULT_TTL_MS });
   return {
     nodeTimeoutMs: defaults.nodeTimeoutMs / TIME_SCALE,
     quarantineMs: quarantineMs ?? defaults.quarantineMs / TIME_SCALE,
@@ -120,8 +120,7 @@ export const SCENARIOS: readonly Scenario[] = [
   ...onNodes('leases with a long ttl and minHold', 200, { ...leases, ...longTimes }),
   ...onNodes('leases with data loss', 200, restarts),
   ...onNodes('leases with old data', 200, { ...restarts, ...longTimes, oldData: true }),
-  // These two set the quarantine as docs/redis.md says.
-  ...onNodes('leases with data loss and quarantine', 200, { ...restarts, quarantineMs: TTL_MS }, [1]),
+  // This sets the quarantine as docs/redis.md says.
   ...onNodes('leases with data loss and a long quarantine', 200, {
     ...restarts,
     ...longTimes,
@@ -161,7 +160,7 @@ export const MUTATIONS: readonly Mutated<Scenario>[] = [
     ...onNodes('data loss without quarantine', 100, { ...twoHolders, quarantineMs: 0 }),
     ...onNodes('data loss with a ttl above the quarantine', 100, { ...twoHolders, longTtlMs: LONG_MS }, [3]),
     ...onNodes('data loss with a minHold above the quarantine', 1000, { ...twoHolders, minHoldMs: LONG_MS }, [3]),
-    ...onNodes('restarts with old data', 100, { ...twoHolders, oldData: true }, [3]),
+    ...onNodes('restarts with old data that no instance notices', 100, { ...twoHolders, oldData: true }, [3]),
   ]),
 ];
 

@@ -6,14 +6,14 @@ describe('QuarantineLog', () => {
   it('logs one line for the nodes of a first deployment, and one for each later loss of data', async () => {
     const runtime = new ManualRuntime();
     const lines: string[] = [];
-    const log = new QuarantineLog(runtime.clock, (line) => lines.push(line));
+    const log = new QuarantineLog(3, runtime.clock, (line) => lines.push(line));
     for (const node of ['c', 'a', 'b']) log.found(node, 30_000);
     log.endStartup();
     await runtime.advance(10_000);
-    log.found('a', 20_100);
     expect(lines).toEqual([expect.stringMatching(/^The Redis nodes a, b, c have started without data.* UTC\./)]);
-    log.found('b', 30_000);
-    log.found('b', 30_000);
-    expect(lines.slice(1)).toEqual([expect.stringMatching(/^Redis node b has started without data/)]);
+    log.lost('b', 'all data', 30_000, false);
+    expect(lines.slice(1)).toEqual([
+      expect.stringMatching(/^Redis node b has lost its data\. It grants no locks for 30 s.* don't restart another/),
+    ]);
   });
 });

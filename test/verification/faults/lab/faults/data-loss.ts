@@ -65,8 +65,7 @@ export const DATA_LOSS_FAULTS: readonly Fault[] = [
     title: 'FLUSHALL on all nodes while a lock is held',
     description: 'the data is lost, but all connections stay open',
     appliesTo: usesRedis,
-    limits: ({ backend }) =>
-      backend === 'both' ? [] : backend === 'single redis' ? ['notified by renewal'] : ['renewal'],
+    limits: ({ backend }) => (backend === 'both' ? [] : ['renewal']),
     run: (experiment) =>
       runFault(experiment, {
         begin: async () =>
@@ -89,11 +88,28 @@ export const DATA_LOSS_FAULTS: readonly Fault[] = [
       }),
   },
   {
+    id: 'restart-empty',
+    title: 'the only node restarts at once, without data',
+    description: 'as a Redis without persistence does',
+    appliesTo: ({ backend }) => backend === 'single redis',
+    limits: () => ['deadline'],
+    run: (experiment) =>
+      runFault(experiment, { begin: () => experiment.servers[0]!.restart(), lastsMs: WRITE_DELAY_MS }),
+  },
+  {
+    id: 'restart-snapshot',
+    title: 'the only node crashes, and loads a snapshot from before the lock',
+    description: 'as a Redis with its default settings does',
+    appliesTo: ({ backend }) => backend === 'single redis',
+    limits: () => ['deadline'],
+    run: restartFromSnapshot,
+  },
+  {
     id: 'failover',
     title: 'the only node fails over to a replica that lacks the last writes',
     description: 'as with Sentinel and managed Redis, because replication is asynchronous',
     appliesTo: ({ backend }) => backend === 'single redis',
-    limits: () => ['notified by deadline'],
+    limits: () => ['deadline'],
     run: failOver,
   },
   {
@@ -118,6 +134,25 @@ export const DATA_LOSS_FAULTS: readonly Fault[] = [
     },
   },
 ];
+
+async function restartFromSnapshot(experiment: Experiment): Promise<void> {
+  const server = experiment.servers[0]!;
+  await experiment.startWorkers();
+  await experiment.recordBaseline();
+  await on(server, (redis) => redis.save());
+  try {
+    await experiment.holdLock();
+    experiment.faultStarted();
+    await server.restart();
+  } finally {
+    // The next experiment must restart without data.
+    await rm(join(server.folder, 'dump.rdb'));
+  }
+  experiment.faultEnded();
+  await sleep(WRITE_DELAY_MS);
+  experiment.holder.send({ do: 'write' });
+  await experiment.recover();
+}
 
 /** The replica is disconnected before the first lock. Then the primary dies, and its successor has the data of the replica. */
 async function failOver(experiment: Experiment): Promise<void> {

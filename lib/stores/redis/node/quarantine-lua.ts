@@ -1,0 +1,92 @@
+/*
+ * Two Redis keys show whether a server still has the data on which locks rely.
+ * - The marker is the time at which the last quarantine began, in ms since 1970. A negative marker causes none: an
+ *   instance has found the server empty at that time, and could not know that it was ever used.
+ * - The origin is `<dataSince> <runId> <runSince>`: when the server was found empty, the process that serves the data,
+ *   and when an instance first met that process. `runId` is `-` if no instance could read it.
+ *
+ * A quarantine counts from the time at which any instance first met the new data or process, because each forgotten
+ * lock was last renewed before that. So instances that notice the same loss later don't extend it.
+ */
+
+/** How a node treats a server that is empty when this instance first meets it. */
+export interface QuarantineRules {
+  /** Whether such a server counts as new, and grants locks at once. */
+  readonly trustsNewServer: boolean;
+  /** Whether the scripts must write neither the marker nor the origin. */
+  readonly readOnly: boolean;
+}
+
+/**
+ * Returns the function by which requests find a quarantine. The last key of a script is the marker, and its last
+ * argument is the marker that the instance has seen, if any. A flush closes no connection, so only this finds it.
+ *
+ * The request that starts a quarantine is refused even if that time is over, so that its instance reports the loss.
+ */
+export const quarantineFunction = ({ trustsNewServer, readOnly }: QuarantineRules): string => `
+local function remainingQuarantine()
+  local marker, known = redis.call('GET', KEYS[#KEYS]), ARGV[#ARGV]
+  local startedMs = tonumber(marker or '')
+  if not startedMs and known == '' and ${trustsNewServer} then return 0 end
+  if startedMs and startedMs < 0 and (marker == known or known == '') then return 0 end
+  local time = redis.call('TIME')
+  local nowMs = time[1] * 1000 + math.floor(time[2] / 1000)
+  if startedMs and startedMs >= 0 then return math.min(startedMs + quarantineMs - nowMs, quarantineMs) end
+  startedMs = startedMs and -startedMs or nowMs
+  ${readOnly ? '' : "redis.call('SET', KEYS[#KEYS], string.format('%.0f', startedMs))"}
+  return math.max(1, math.min(startedMs + quarantineMs - nowMs, quarantineMs))
+end`;
+
+/**
+ * Compares the server with the origin that the instance has seen, and starts the quarantine if it may have forgotten
+ * locks. Returns the marker, the origin, the time, whether a new process may lack writes, and whether it writes an
+ * append-only file. If the server refuses a write, it returns only that error, because READONLY as the error of the
+ * script would make the client reconnect without end.
+ *
+ * INFO runs in the script, so that the answer comes from the server that has the data, and not from a proxy.
+ */
+export const compareOrigin = ({ trustsNewServer, readOnly }: QuarantineRules): string => `
+local PATTERN = '^(%d+) (%S+) (%d+)$'
+local knownData, knownRun, knownRunSince = string.match(ARGV[1], PATTERN)
+local survivesPromotion, survivesRestart = ARGV[2] == 'true', ARGV[3] == 'true'
+local time = redis.call('TIME')
+local nowMs = time[1] * 1000 + math.floor(time[2] / 1000)
+local info = redis.pcall('INFO')
+-- Some services hide an id behind zeros.
+local function field(name) return type(info) == 'string' and string.match(info, '\\n' .. name .. ':(0*[1-9a-f]%x*)') end
+
+local oldMarker, oldOrigin = redis.call('GET', KEYS[1]), redis.call('GET', KEYS[2])
+local startedMs = tonumber(oldMarker or '')
+local dataSince, run, runSince = string.match(startedMs and oldOrigin or '', PATTERN)
+startedMs = startedMs or ${trustsNewServer ? '-nowMs' : 'nowMs'}
+dataSince, runSince = tonumber(dataSince) or math.abs(startedMs), tonumber(runSince) or nowMs
+local presentRun = field('run_id')
+if presentRun and presentRun ~= run then run, runSince = presentRun, nowMs end
+
+local mayLackWrites = false
+if knownData then
+  -- The same process is met anew if another one was the primary in between.
+  local isReplaced = presentRun and knownRun ~= '-' and (presentRun ~= knownRun or runSince > tonumber(knownRunSince))
+  -- An earlier primary that is in use again can still have its own origin.
+  if isReplaced and runSince <= tonumber(knownRunSince) then runSince = nowMs end
+  if dataSince > tonumber(knownData) then
+    startedMs = math.max(startedMs, dataSince)
+  elseif dataSince < tonumber(knownData) then
+    startedMs = math.max(startedMs, runSince)
+  elseif isReplaced then
+    -- A primary that loads a snapshot also has a second id since Redis 7, but has received nothing as a replica.
+    local isPromoted = field('master_replid2') and not string.find(info, 'total_net_repl_input_bytes:0', 1, true)
+    if isPromoted then mayLackWrites = not survivesPromotion else mayLackWrites = not survivesRestart end
+    if mayLackWrites then startedMs = math.max(startedMs, runSince) end
+  end
+end
+
+local marker, origin = string.format('%.0f', startedMs), string.format('%.0f %s %.0f', dataSince, run or '-', runSince)
+if ${!readOnly} and (marker ~= oldMarker or origin ~= oldOrigin) then
+  local reply = redis.pcall('SET', KEYS[1], marker)
+  if type(reply) == 'table' and reply.err then return { reply.err } end
+  redis.call('SET', KEYS[2], origin)
+elseif not oldMarker then
+  marker = ''
+end
+return { marker, origin, string.format('%.0f', nowMs), tostring(mayLackWrites), tostring(field('aof_enabled') == '1') }`;
