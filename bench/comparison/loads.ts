@@ -37,7 +37,12 @@ export interface Load {
    * has a random list of keys.
    */
   readonly keys: number | 'new' | 'cart';
-  readonly options: { readonly wait?: string; readonly slots?: number; readonly once?: string };
+  readonly options: {
+    readonly wait?: string;
+    readonly slots?: number;
+    readonly once?: string;
+    readonly rememberFor?: string;
+  };
   /** Each caller is a scheduled job instead, and all are due at the same second. A sample lasts until all have run. */
   readonly areJobs?: true;
 }
@@ -56,6 +61,6 @@ export const LOADS: readonly Load[] = [
   { name: 'slots', instances: [{ count: 6 }, { count: 6 }], keys: 1, options: { ...WAITING, slots: 3 } },
   { name: 'carts', instances: [{ count: 6 }, { count: 6 }], keys: 'cart', options: WAITING },
   { name: 'no-wait', instances: [IMPATIENT, IMPATIENT], keys: 1, options: {} },
-  { name: 'once-burst', instances: [{ count: 200 }], keys: 'new', options: { once: 'paid' } },
+  { name: 'once-burst', instances: [{ count: 200 }], keys: 'new', options: { once: 'paid', rememberFor: '1d' } },
   { name: 'due-jobs', instances: [{ count: 60 }], keys: 'new', options: {}, areJobs: true },
 ];

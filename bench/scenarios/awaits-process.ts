@@ -25,7 +25,7 @@ class Orders {
   constructor(@Inject(EventEmitter2) private readonly events: EventEmitter2) {}
 
   @Post()
-  @Lock('order', { once: () => 'payment' })
+  @Lock('order', { once: () => 'payment', rememberFor: '1d' })
   async pay(): Promise<void> {
     await this.events.emitAsync('paid');
   }

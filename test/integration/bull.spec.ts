@@ -37,7 +37,7 @@ class Bills {
   }
 
   @Process('callback')
-  @WithLock('callback', { once: 'bill {0.data.id}' })
+  @WithLock('callback', { once: 'bill {0.data.id}', rememberFor: '1d' })
   async callback({ data }: Job, done: DoneCallback): Promise<void> {
     const lock = LockManager.current()!;
     setImmediate(() => done(data.fails ? new Error('Declined.') : null, `held: ${lock.held}`));

@@ -47,37 +47,37 @@ async function work(ending: string, response?: unknown): Promise<void> {
 @Controller()
 class Payments {
   @Post('plain')
-  @WithLock('plain', { once: '{0}' })
+  @WithLock('plain', { once: '{0}', rememberFor: '1d' })
   async plain(@Query('ending') ending: string): Promise<void> {
     await work(ending);
   }
 
   @Post('observable')
-  @WithLock('observable', { once: '{0}' })
+  @WithLock('observable', { once: '{0}', rememberFor: '1d' })
   observable(@Query('ending') ending: string): Observable<void> {
     return from(work(ending));
   }
 
   @Post('promised')
-  @WithLock('promised', { once: '{0}' })
+  @WithLock('promised', { once: '{0}', rememberFor: '1d' })
   async promised(@Query('ending') ending: string): Promise<Observable<void>> {
     return from(work(ending));
   }
 
   @Post('sent')
-  @WithLock('sent', { once: '{0}' })
+  @WithLock('sent', { once: '{0}', rememberFor: '1d' })
   async sent(@Query('ending') ending: string, @Res() response: unknown): Promise<void> {
     await work(ending, response);
   }
 
   @Post('passthrough')
-  @WithLock('passthrough', { once: '{0}' })
+  @WithLock('passthrough', { once: '{0}', rememberFor: '1d' })
   async passthrough(@Query('ending') ending: string, @Res({ passthrough: true }) response: unknown): Promise<void> {
     await work(ending, response);
   }
 
   @Post('upload')
-  @WithLock('upload', { once: 'store' })
+  @WithLock('upload', { once: 'store', rememberFor: '1d' })
   async upload(@Req() body: IncomingMessage, @Res() response: any): Promise<void> {
     body.on('data', () => response.status(413).send());
     started.resolve();

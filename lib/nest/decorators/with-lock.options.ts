@@ -10,7 +10,8 @@ export interface WithLockDecoratorOptions extends Omit<WithLockOptions, 'signal'
   /**
    * The name of the work under this key: a template such as `'{0.id}'`, or a function that gets the arguments of the
    * call, and the instance as `this`. Work that is done doesn't run again: the method doesn't run, and the call resolves
-   * with undefined. Work that threw, or whose lock was lost, is not done. Default: the work always runs.
+   * with undefined. Work that threw, or whose lock was lost, is not done. It needs `rememberFor`. Default: the work
+   * always runs.
    *
    * The start fails if two methods have the same key and name, or if the method handles messages of a gateway or gRPC.
    * The work can still run twice, for example after a crash just before its completion marker is saved, or if the store
@@ -50,7 +51,8 @@ export function splitOptions(options: WithLockDecoratorOptions): [MethodSettings
   const [settings, lockOptions] = parseOptions(METHOD_OPTIONS, others);
   // Each call checks the name that a function returns. Here, any valid name stands for it.
   const work = once === undefined ? {} : { once: typeof once === 'function' ? 'work' : once };
-  toLockSettings({ ...lockOptions, ...work }, undefined, KNOWN);
+  // The module can supply `rememberFor`, so only the start of the application tells whether it is missing.
+  toLockSettings({ ...lockOptions, ...work, rememberFor: options.rememberFor ?? 1 }, undefined, KNOWN);
   // With the `wait` of the module, the instances would run the method in turn.
   return [settings, settings.onBusy === 'skip' ? { ...lockOptions, wait: options.wait ?? 0 } : lockOptions];
 }

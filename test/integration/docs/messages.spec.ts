@@ -38,7 +38,7 @@ describe('The page about messages', () => {
     const context = { getChannelRef: () => channel, getMessage: () => ({}) };
     const locks = new LockManager(new MemoryStore());
     const deliver = (bill: () => unknown) =>
-      billOrRetry(context, () => locks.withLock('order:A', { once: 'bill' }, bill));
+      billOrRetry(context, () => locks.withLock('order:A', { once: 'bill', rememberFor: '1d' }, bill));
     const bill = () => steps.push('billed');
 
     const lock = await locks.acquire('order:A');
@@ -74,7 +74,7 @@ describe('The page about messages', () => {
       constructor(@Inject(EventEmitter2) private readonly events: EventEmitter2) {}
 
       @Post()
-      @WithLock('payment:A', { once: 'receive' })
+      @WithLock('payment:A', { once: 'receive', rememberFor: '1d' })
       async receive(): Promise<void> {
         this.hasBegun = true;
         await this.events.emitAsync('paid', { id: 'A', customerId: 7 });

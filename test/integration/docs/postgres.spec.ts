@@ -67,7 +67,8 @@ describe('docs/postgres.md', () => {
       const log = (message: string) => void warnings.push(message);
       const store = await connectPostgres(server.url.replace('postgres@', `${role}@`), { ttlMs: 30_000, log });
       const locks = new LockManager(store);
-      for (const event of events) await locks.withLock(event, { once: 'process' }, async () => handled.push(event));
+      for (const event of events)
+        await locks.withLock(event, { once: 'process', rememberFor: '1d' }, async () => handled.push(event));
       await locks.shutdown();
       return { handled, warnings };
     };

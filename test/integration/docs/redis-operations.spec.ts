@@ -72,7 +72,7 @@ describe('The procedures of docs/redis.md', () => {
     const servers = await startServers(count, 2);
     const before = await deploy(servers.slice(0, count));
     await waitUntilUp(before);
-    const work = { once: 'January', ...LONG };
+    const work = { once: 'January', rememberFor: '1d', ...LONG };
     await before.withLock('invoice', work, () => undefined);
     const earlier = await before.acquire('earlier', LONG);
 
@@ -119,7 +119,7 @@ describe('The procedures of docs/redis.md', () => {
     const servers = await startServers(3, 0);
     const locks = await deploy(servers);
     await waitUntilUp(locks);
-    const work = { once: 'January', wait: '1m', ...LONG };
+    const work = { once: 'January', rememberFor: '1d', wait: '1m', ...LONG };
     await locks.withLock('invoice', work, () => undefined);
 
     for (const server of servers) {

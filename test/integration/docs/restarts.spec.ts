@@ -27,7 +27,8 @@ async function startInstance(options: DistributedLockModuleOptions): Promise<Loc
 
 /** One instance completes work and holds a lock. After the event, a second one asks for both. */
 async function observe(options: DistributedLockModuleOptions, event: () => Promise<unknown>) {
-  const charge = (locks: LockManager) => locks.withLock('order:1', { once: 'charge', wait: '30s' }, () => 'charged');
+  const charge = (locks: LockManager) =>
+    locks.withLock('order:1', { once: 'charge', rememberFor: '1d', wait: '30s' }, () => 'charged');
   const first = await startInstance(options);
   await charge(first);
   await using earlier = await first.acquire('export', { wait: '30s' });

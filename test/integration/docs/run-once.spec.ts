@@ -42,7 +42,8 @@ describe('The page on work that runs once', () => {
 
     it('that runs again after a thrown error, but not after a returned failure', async () => {
       const locks = new LockManager(new MemoryStore());
-      const deliver = (process: () => unknown) => locks.withLock('payment-event:a', { once: 'process' }, process);
+      const deliver = (process: () => unknown) =>
+        locks.withLock('payment-event:a', { once: 'process', rememberFor: '1d' }, process);
 
       await expect(deliver(() => Promise.reject(new Error('No such order')))).rejects.toThrow('No such order');
       expect(await deliver(() => ({ ok: false }))).toEqual({ ok: false });

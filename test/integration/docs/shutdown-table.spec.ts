@@ -153,7 +153,12 @@ describe.each(table.rows.map(([work = '', ...cells]) => ({ work, cells })))(
       );
       it.each(variants)('variant $#, $options, with `once`: $hasOnce', async ({ options, behave, hasOnce }) => {
         const { succeeds, isMarked } = OUTCOMES[cell]!;
-        const outcome = await shutDownDuring(kind, behave, options, hasOnce ? { once: 'March' } : {});
+        const outcome = await shutDownDuring(
+          kind,
+          behave,
+          options,
+          hasOnce ? { once: 'March', rememberFor: '1d' } : {},
+        );
         expect(outcome).toEqual({ succeeds, isMarked: hasOnce && isMarked });
       });
     });

@@ -69,7 +69,9 @@ describe('A transaction pool', () => {
   it('serves more simultaneous locks than it has backends', async () => {
     const { locks } = await open((await startPool(2)).url, { mode: 'transaction' });
     const keys = [...'abcdefgh'];
-    expect(await Promise.all(keys.map((key) => locks.withLock(key, { once: 'work' }, async () => key)))).toEqual(keys);
+    expect(
+      await Promise.all(keys.map((key) => locks.withLock(key, { once: 'work', rememberFor: '1d' }, async () => key))),
+    ).toEqual(keys);
   });
 
   it('gives the key to no waiting session while its holder commits, or after a statement has failed', async () => {
@@ -237,7 +239,7 @@ describe.each(['session', 'transaction'] as const)('In %s mode', (mode) => {
   it('the first lock succeeds after the connections were dropped during a freeze', async () => {
     const proxy = await forTest(TcpProxy.start(server.port));
     const { store, locks } = await open(`postgres://postgres@127.0.0.1:${proxy.port}/postgres`, { mode });
-    for (const options of [{}, {}, { once: mode }]) {
+    for (const options of [{}, {}, { once: mode, rememberFor: '1d' }]) {
       // A lock in transaction mode can succeed while the store still reconnects. Resetting that would be an outage.
       await eventually(async () => expect((await store.checkHealth()).status).toBe('up'));
       proxy.reset();

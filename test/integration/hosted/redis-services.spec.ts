@@ -194,7 +194,7 @@ describe('A connection that was dropped while the process was frozen', () => {
   ])('does not fail the first lock with %s', async (_, count, toNode) => {
     const proxies = await Promise.all(Array.from({ length: count }, startProxy));
     const { store, locks } = await openRedis(proxies.map((proxy) => toNode(proxy.url())));
-    for (const [index, options] of [{}, { once: 'work' }, { mode: 'shared' as const }].entries()) {
+    for (const [index, options] of [{}, { once: 'work', rememberFor: '1d' }, { mode: 'shared' as const }].entries()) {
       await eventually(async () => expect(await store.checkHealth()).toMatchObject({ status: 'up' }));
       for (const proxy of proxies) proxy.reset();
       expect(await locks.withLock(`k${index}`, options, async () => 'ran')).toBe('ran');

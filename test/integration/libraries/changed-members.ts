@@ -12,7 +12,11 @@ process.on('warning', ({ name, message }) => name === 'LockOptionsWarning' && wa
 const client = await SUBJECTS[library!]!.open(createRequire(join(process.cwd(), 'package.json')), 'postgres', url!);
 for (const token of [1, 2]) {
   const update = `UPDATE account SET balance = ${token} WHERE id = 1`;
-  await fencedTransaction(client.root, { resource: 'account', token }, async (tx) => void (await client.query(tx, update)));
+  await fencedTransaction(
+    client.root,
+    { resource: 'account', token },
+    async (tx) => void (await client.query(tx, update)),
+  );
 }
 await client.close();
 await setImmediate();

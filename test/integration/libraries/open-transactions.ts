@@ -33,7 +33,7 @@ class Wallets {
     await work();
   }
 
-  @WithLock('wallet', { once: 'deposit' })
+  @WithLock('wallet', { once: 'deposit', rememberFor: '1d' })
   async addOnce(work: Work, _tx?: unknown): Promise<void> {
     await work();
   }

@@ -103,7 +103,7 @@ class Orders {
   whileBilling: () => Promise<unknown> = async () => undefined;
 
   @EventPattern('ordered')
-  @WithLock('orders', { once: 'bill {0.id}', wait: '1m' })
+  @WithLock('orders', { once: 'bill {0.id}', rememberFor: '1d', wait: '1m' })
   async bill(@Payload() order: { id: string; needsAck?: boolean }, @Ctx() context: any): Promise<void> {
     this.billed.push(order.id);
     if (order.needsAck) context.getChannelRef().ack(context.getMessage());

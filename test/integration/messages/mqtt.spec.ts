@@ -22,7 +22,7 @@ class Orders {
   }
 
   @EventPattern('ordered')
-  @WithLock('secret:{0.id}', { once: 'bill', wait: '1m' })
+  @WithLock('secret:{0.id}', { once: 'bill', rememberFor: '1d', wait: '1m' })
   async bill({ id }: { id: string }): Promise<void> {
     this.handled.push(id);
   }

@@ -29,11 +29,11 @@ class UnknownServer extends Server {
 @Controller()
 class Orders {
   @EventPattern('with context')
-  @WithLock('order:{0.id}', { once: 'bill' })
+  @WithLock('order:{0.id}', { once: 'bill', rememberFor: '1d' })
   async withContext(@Payload() _order: object, @Ctx() _context: unknown): Promise<void> {}
 
   @EventPattern('event')
-  @WithLock('order:{0.id}', { once: 'ship' })
+  @WithLock('order:{0.id}', { once: 'ship', rememberFor: '1d' })
   async event(@Payload() _order: object): Promise<void> {}
 
   @EventPattern('impatient')

@@ -58,7 +58,7 @@ class Orders {
   }
 
   @EventPattern('skip')
-  @WithLock('order:{0.id}', { onBusy: 'skip', once: 'bill' })
+  @WithLock('order:{0.id}', { onBusy: 'skip', once: 'bill', rememberFor: '1d' })
   async skip(@Payload() order: Order, @Ctx() context: any): Promise<void> {
     this.handle(order, context);
   }
@@ -100,14 +100,14 @@ class Orders {
   }
 
   @EventPattern('returned')
-  @WithLock('order:{0.id}', { once: 'returned', wait: '1m' })
+  @WithLock('order:{0.id}', { once: 'returned', rememberFor: '1d', wait: '1m' })
   async returned(@Payload() order: Order, @Ctx() context: any): Promise<void> {
     if (context.getMessage().fields.redelivered) this.handle(order, context);
     else context.getChannelRef().nack(context.getMessage());
   }
 
   @EventPattern('disconnected')
-  @WithLock('order:{0.id}', { once: 'disconnected', wait: '1m' })
+  @WithLock('order:{0.id}', { once: 'disconnected', rememberFor: '1d', wait: '1m' })
   async disconnected(@Payload() order: Order, @Ctx() context: any): Promise<void> {
     if (!context.getMessage().fields.redelivered) {
       const channel = context.getChannelRef();

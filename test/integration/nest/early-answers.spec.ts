@@ -221,7 +221,7 @@ describe.each(['Express', 'Fastify'])('On %s, an answer during the first attempt
     [200, {}, ['events'], 1, 1],
     [303, {}, ['events'], 1, 1],
     [200, {}, ['events', 'other'], 1, 1],
-    [200, { once: 'event' }, ['events'], 1, 1],
+    [200, { once: 'event', rememberFor: '1d' }, ['events'], 1, 1],
     [200, { reentrant: true }, ['events'], 1, 1],
     [200, { mode: 'shared' }, ['events'], 5, 5],
     [200, {}, ['events'], 3, 1],
@@ -240,7 +240,7 @@ describe.each(['Express', 'Fastify'])('On %s, an answer during the first attempt
   it.each<[WithLockDecoratorOptions, string[], number]>([
     [{}, ['events'], 1],
     [{}, ['another', 'events'], 1],
-    [{ once: 'event' }, ['events'], 1],
+    [{ once: 'event', rememberFor: '1d' }, ['events'], 1],
     [{ slots: 1 }, ['events'], 1],
     [{ mode: 'shared' }, ['events'], 3],
   ])('ends the wait with %j for the keys %j, of which another instance holds one', async (options, keys, calls) => {

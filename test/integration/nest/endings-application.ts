@@ -110,7 +110,7 @@ function createClass(caller: Caller, handlers: readonly Handler[], timeouts: Obs
     Reflect.defineMetadata('design:paramtypes', [], prototype, name);
     if (form === '@Res()') [Res(), Next()].forEach((decorate, index) => decorate(prototype, name, index));
     const descriptor = { value: body, configurable: true, writable: true };
-    WithLock(name, hasOnce ? { once: 'pay' } : {})(prototype, name, descriptor as never);
+    WithLock(name, hasOnce ? { once: 'pay', rememberFor: '1d' } : {})(prototype, name, descriptor as never);
     Object.defineProperty(prototype, name, descriptor);
     HANDLER_DECORATORS[caller](name)(prototype, name, descriptor);
   }

@@ -118,19 +118,19 @@ class Tickets {
   }
 
   @Post(':id/once')
-  @WithLock('ticket:{0}', { once: 'sale:{1.buyer}' })
+  @WithLock('ticket:{0}', { once: 'sale:{1.buyer}', rememberFor: '1d' })
   async once(@Param('id') id: string, @Body() body: Purchase): Promise<unknown> {
     return { id, buyer: body.buyer };
   }
 
   @Get(':id/once-in-observable')
-  @WithLock('ticket:{0}', { once: 'sale' })
+  @WithLock('ticket:{0}', { once: 'sale', rememberFor: '1d' })
   onceInObservable(@Param('id') id: string): Observable<string> {
     return of(id);
   }
 
   @Get(':id/once-sent-by-handler')
-  @WithLock('sent-by-handler', { once: '{1}' })
+  @WithLock('sent-by-handler', { once: '{1}', rememberFor: '1d' })
   async onceSentByHandler(
     @Res() response: ServerResponse | { raw: ServerResponse },
     @Param('id') _id: string,

@@ -129,7 +129,7 @@ describe('A decorator above the lock of a route', () => {
     FencingToken()(Orders.prototype, 'pay', 1);
     const name = (...args: unknown[]): string => (received.push(args), 'name');
     const appending = wrapping((call, args) => call(...args, 'transaction'));
-    decorate(Orders, 'pay', [Get(':id'), appending, WithLock(name, { once: name })]);
+    decorate(Orders, 'pay', [Get(':id'), appending, WithLock(name, { once: name, rememberFor: '1d' })]);
 
     expect(await answerOf(`${(await startRoutes(Orders)).url}/7`)).toBe('200 7,number,transaction');
     expect(received).toEqual([['7'], ['7']]);

@@ -13,7 +13,7 @@ const webhook = { failure: undefined as string | undefined, bookings: 0 };
 @Controller()
 class Routes {
   @Get('webhook')
-  @WithLock('webhook', { once: 'event' })
+  @WithLock('webhook', { once: 'event', rememberFor: '1d' })
   async receive(@Res() response: any): Promise<void> {
     if (webhook.failure === 'throws') throw new Error('The database is down.');
     if (webhook.failure === undefined) webhook.bookings++;

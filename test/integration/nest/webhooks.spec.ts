@@ -4,7 +4,7 @@ import { Test } from '@nestjs/testing';
 import { DistributedLockModule, MemoryStore, WithLock } from 'nestjs-fenced-lock';
 import { Observable, of } from 'rxjs';
 
-const Once = (key: string) => WithLock(key, { once: 'process', wait: '1m' });
+const Once = (key: string) => WithLock(key, { once: 'process', rememberFor: '1d', wait: '1m' });
 
 @Controller()
 class Webhooks {

@@ -258,7 +258,7 @@ describe.each([ArchivingStore, MemoryStore])('A rolling deploy of jobs in simula
       const first = await startLoop(from, { schedule: MONTHLY });
       await pass(17_000);
       await first.stop();
-            await startLoop(to, { schedule: MONTHLY });
+      await startLoop(to, { schedule: MONTHLY });
       await pass(2 * MINUTE_MS);
       await expectNothingOpen();
       expect(started).toEqual(['a', 'b', 'b']);

@@ -145,7 +145,7 @@ const work = () => rounds.sleep(20);
 
 const CALLS_OF_FEATURES: Record<string, (locks: LockManager, key: string) => Promise<unknown>> = {
   plain: (locks, key) => locks.withLock(key, work),
-  once: (locks, key) => locks.withLock(key, { once: 'paid' }, work),
+  once: (locks, key) => locks.withLock(key, { once: 'paid', rememberFor: '1d' }, work),
   minHold: (locks, key) => locks.withLock(key, { minHold: NO_EXPIRY }, work),
   'three keys': (locks, key) => locks.withLock([`${key}:a`, `${key}:b`, `${key}:c`], work),
   slots: (locks, key) => locks.withLock(key, { slots: 3 }, work),

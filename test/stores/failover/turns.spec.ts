@@ -178,7 +178,7 @@ describe('With a fallback, calls that wait', () => {
             const options = {
               ...WAITING,
               minHold: kind === 'minHold' ? 0.01 : 0,
-              ...(kind === 'once' && { once: randomUUID() }),
+              ...(kind === 'once' && { once: randomUUID(), rememberFor: '1d' }),
             };
             await locks.withLock(keys, options, async ({ fencingToken }) => {
               expect(++holders).toBe(1);

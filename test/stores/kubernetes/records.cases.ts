@@ -15,7 +15,7 @@ const VALUE = 'nestjs-fenced-lock/value';
 
 export function recordsCases(lab: KubernetesLab): void {
   it('runs work once, also after the object of its key is deleted', async () => {
-    const run = async () => (await lab.openManager()).withLock('k', { once: 'import' }, () => 'ran');
+    const run = async () => (await lab.openManager()).withLock('k', { once: 'import', rememberFor: '1d' }, () => 'ran');
     expect(await run()).toBe('ran');
     const store = await lab.open();
     expect(await store.inspect('k')).toMatchObject({ locked: false, lastDone: 'import' });

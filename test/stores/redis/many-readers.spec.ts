@@ -101,19 +101,22 @@ describe('Many readers of one key on Redis', () => {
     expect(await store.inspect!('k')).toMatchObject({ locked: false });
   });
 
-  it.each(['this', 'another'])('are kept away for a waiting writer of %s instance when a second one gives up', async (instance) => {
-    const patient = instance === 'this' ? store : other;
-    await addReaders(1, 'a');
-    // Repeated if the machine is so slow that the announcement expires.
-    await eventually(async () => {
-      await admin.del('lock:{k}:writer', 'lock:{k}:writers');
-      await patient.acquire('k', 'patient/1', HOUR_MS, {});
-      await patient.inspect!('k');
-      await store.acquire('k', 'impatient/1', HOUR_MS, {});
-      store.shared!.withdrawWriter!('k', 'impatient/1');
-      for (const { shared } of [store, other]) {
-        expect(await shared!.acquire('k', 'reader/1', HOUR_MS)).toMatchObject({ acquired: false });
-      }
-    });
-  });
+  it.each(['this', 'another'])(
+    'are kept away for a waiting writer of %s instance when a second one gives up',
+    async (instance) => {
+      const patient = instance === 'this' ? store : other;
+      await addReaders(1, 'a');
+      // Repeated if the machine is so slow that the announcement expires.
+      await eventually(async () => {
+        await admin.del('lock:{k}:writer', 'lock:{k}:writers');
+        await patient.acquire('k', 'patient/1', HOUR_MS, {});
+        await patient.inspect!('k');
+        await store.acquire('k', 'impatient/1', HOUR_MS, {});
+        store.shared!.withdrawWriter!('k', 'impatient/1');
+        for (const { shared } of [store, other]) {
+          expect(await shared!.acquire('k', 'reader/1', HOUR_MS)).toMatchObject({ acquired: false });
+        }
+      });
+    },
+  );
 });

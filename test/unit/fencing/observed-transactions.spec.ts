@@ -56,7 +56,7 @@ describe('A method that gets an open transaction', () => {
   });
 
   it('warns of its completion marker, despite a claim and `minHold`', async () => {
-    const { wallets, warnings, tx } = start({ once: 'deposit', minHold: 5 });
+    const { wallets, warnings, tx } = start({ once: 'deposit', rememberFor: '1d', minHold: 5 });
     await wallets.add((lock) => claimFence(tx, lock), tx);
     expect(warnings).toEqual([
       expect.stringMatching(/counts as done even after a rollback.*`once` must move to the outer lock/),
@@ -66,7 +66,8 @@ describe('A method that gets an open transaction', () => {
   it('repeats its work only after a rollback, once the outer lock has `once`', async () => {
     const { wallets, locks, warnings, tx } = start({ reentrant: true });
     const [work, commit] = [jest.fn(), jest.fn().mockImplementationOnce(() => Promise.reject(new Error('rollback')))];
-    const deposit = () => locks.withLock('wallet', { once: 'deposit' }, () => wallets.add(work, tx).then(commit));
+    const deposit = () =>
+      locks.withLock('wallet', { once: 'deposit', rememberFor: '1d' }, () => wallets.add(work, tx).then(commit));
     await expect(deposit()).rejects.toThrow('rollback');
     await deposit();
     await deposit();
@@ -81,7 +82,7 @@ describe('A method that gets an open transaction', () => {
   });
 
   it('warns with `once` if it joins a guarded transaction that is no argument', async () => {
-    const { wallets, locks, warnings, db } = start({ once: 'deposit' });
+    const { wallets, locks, warnings, db } = start({ once: 'deposit', rememberFor: '1d' });
     const deposit = (tx: any) => wallets.add((lock) => fencedTransaction(tx, lock, idle));
     await locks.withLock('checkout', (outer) => fencedTransaction(db, outer, deposit));
     expect(warnings).toEqual([expect.stringContaining('Wallets.add')]);
@@ -107,7 +108,7 @@ describe('A method that gets an open transaction', () => {
   it.each(['claimFence', 'fencedTransaction'])(
     'is silent with `once` after %s in its own transaction',
     async (name) => {
-      const { wallets, warnings, db, tx } = start({ once: 'deposit' });
+      const { wallets, warnings, db, tx } = start({ once: 'deposit', rememberFor: '1d' });
       const save = (lock: Lock) => (name === 'claimFence' ? claimFence(tx, lock) : fencedTransaction(db, lock, idle));
       await wallets.add(save, drizzleTransaction());
       expect(warnings).toEqual([]);

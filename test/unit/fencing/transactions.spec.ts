@@ -376,7 +376,7 @@ describe('A nested call', () => {
 
   describe('with a lock with `once`', () => {
     const withOnce = (work: (lock: any) => Promise<unknown>): Promise<unknown> =>
-      new LockManager(new MemoryStore()).withLock('event', { once: 'a' }, work);
+      new LockManager(new MemoryStore()).withLock('event', { once: 'a', rememberFor: '1d' }, work);
     const nothing = (): undefined => undefined;
 
     it('has its own transaction if it cannot join', async () => {

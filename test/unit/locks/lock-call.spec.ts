@@ -100,7 +100,7 @@ describe('A call inside of a lock', () => {
 describe('The mark of `once`', () => {
   it('is refused, and ends the lock, if the key has another owner', async () => {
     const { locks, memory } = manualLocks();
-    const lock = await locks.acquire('k', { once: 'work' });
+    const lock = await locks.acquire('k', { once: 'work', rememberFor: '1d' });
     await steal(memory, 'k');
     await expect(lock.complete()).rejects.toMatchObject({ name: 'LockLostError', reason: 'taken' });
     expect([lock.held, lock.signal.aborted, await locks.isDone('k', 'work')]).toEqual([false, true, false]);
@@ -108,8 +108,8 @@ describe('The mark of `once`', () => {
 
   it('for several keys is refused after a loss, also if the same work is done for the first key', async () => {
     const { locks, memory } = manualLocks();
-    await locks.withLock('a', { once: 'work' }, () => undefined);
-    const lock = await locks.acquire(['a', 'b'], { once: 'work' });
+    await locks.withLock('a', { once: 'work', rememberFor: '1d' }, () => undefined);
+    const lock = await locks.acquire(['a', 'b'], { once: 'work', rememberFor: '1d' });
     await steal(memory, 'a');
     await expect(lock.complete()).rejects.toMatchObject({ name: 'LockLostError', reason: 'taken' });
   });
@@ -117,14 +117,14 @@ describe('The mark of `once`', () => {
   it('is not tried again after an error that will not pass', async () => {
     const error = new LockUnavailableError('k', [{ node: 'store', reason: 'no permission', permanent: true }]);
     const { locks, runtime } = manualLocks((memory) => withMethods(memory, { markDone: () => Promise.reject(error) }));
-    const marked = watch((await locks.acquire('k', { once: 'work' })).complete());
+    const marked = watch((await locks.acquire('k', { once: 'work', rememberFor: '1d' })).complete());
     await runtime.advance(0);
     expect(marked.outcome).toEqual({ error });
   });
 
   it('is not tried again after the release', async () => {
     const { locks, store, runtime } = manualLocks();
-    const lock = await locks.acquire('k', { once: 'work' });
+    const lock = await locks.acquire('k', { once: 'work', rememberFor: '1d' });
     store.fail('markDone', 'reject');
     const marked = watch(lock.complete());
     await lock.release();
@@ -141,7 +141,7 @@ describe('The mark of `once`', () => {
         },
       }),
     );
-    const call = watch(locks.withLock('k', { once: 'work' }, () => 'result'));
+    const call = watch(locks.withLock('k', { once: 'work', rememberFor: '1d' }, () => 'result'));
     await runtime.advance(60_000);
     expect([call.outcome, await locks.isDone('k', 'work')]).toEqual([{ value: 'result' }, true]);
   });
@@ -155,7 +155,7 @@ describe('The mark of `once`', () => {
         },
       }),
     );
-    watch(locks.withLock(['a', 'b'], { once: 'work' }, () => undefined));
+    watch(locks.withLock(['a', 'b'], { once: 'work', rememberFor: '1d' }, () => undefined));
     await runtime.advance(60_000);
     expect([await locks.isDone(['a', 'b'], 'work'), await locks.isDone(['a', 'c'], 'work')]).toEqual([true, false]);
   });
@@ -175,7 +175,7 @@ describe('The mark of `once`', () => {
         isDone: async (key, mark) => onOtherNode.has(mark) || (isFirstNodeUp && memory.isDone(key, mark)),
       }),
     );
-    watch(locks.withLock('a', { once: 'work' }, () => undefined));
+    watch(locks.withLock('a', { once: 'work', rememberFor: '1d' }, () => undefined));
     await runtime.advance(0);
     isFirstNodeUp = false;
     expect([await locks.isDone(['a'], 'work'), await locks.isDone(['a', 'b'], 'work')]).toEqual([true, false]);
@@ -229,7 +229,7 @@ describe('A call', () => {
   it('sends no attempt if it is aborted while it looks for its mark', async () => {
     const { locks, store } = manualLocks();
     const controller = new AbortController();
-    const call = locks.acquire('k', { once: 'work', signal: controller.signal });
+    const call = locks.acquire('k', { once: 'work', rememberFor: '1d', signal: controller.signal });
     controller.abort();
     await expect(call).rejects.toBe(controller.signal.reason);
     expect(store.calls.acquire).toBe(0);

@@ -4,7 +4,7 @@ import { LockManager } from '../../../lib/manager/lock-manager.js';
 import { manualLocks, watch, withMethods } from '../../support/locks/manual-locks.js';
 import { eventually } from '../../support/eventually.js';
 
-const ONCE = { once: 'users' };
+const ONCE = { once: 'users', rememberFor: '1d' };
 
 describe('LockManager with the option once', () => {
   it('runs the work once, and resolves with undefined for later callers', async () => {
@@ -21,7 +21,7 @@ describe('LockManager with the option once', () => {
     const { locks } = manualLocks();
     const work = jest.fn();
     await locks.withLock('migrate', ONCE, work);
-    await locks.withLock('migrate', { once: 'orders' }, work);
+    await locks.withLock('migrate', { once: 'orders', rememberFor: '1d' }, work);
     await locks.withLock('copy', ONCE, work);
     await locks.withLock('migrate', work);
     expect(work).toHaveBeenCalledTimes(4);
@@ -85,7 +85,7 @@ describe('LockManager with the option once', () => {
   it('answers that work is done while other work holds the key', async () => {
     const { locks } = manualLocks();
     await locks.withLock('migrate', ONCE, () => undefined);
-    const other = await locks.acquire('migrate', { once: 'orders' });
+    const other = await locks.acquire('migrate', { once: 'orders', rememberFor: '1d' });
     expect(await locks.withLock('migrate', ONCE, () => 'result')).toBeUndefined();
     await other.release();
   });
@@ -158,7 +158,7 @@ describe('LockManager with the option once', () => {
   it('refuses a store without marks, invalid names, and complete() without a name', async () => {
     const { locks } = manualLocks((inner) => withMethods(inner, { markDone: undefined }));
     await expect(locks.acquire('migrate', ONCE)).rejects.toThrow('does not support `once`');
-    await expect(locks.acquire('migrate', { once: '' })).rejects.toBeInstanceOf(LockOptionsError);
+    await expect(locks.acquire('migrate', { once: '', rememberFor: '1d' })).rejects.toBeInstanceOf(LockOptionsError);
     await expect(locks.acquire('migrate', { ...ONCE, reentrant: true })).rejects.toThrow('reentrant');
     await expect((await locks.acquire('migrate')).complete()).rejects.toThrow('pass the name of the work');
   });
@@ -166,7 +166,7 @@ describe('LockManager with the option once', () => {
   it('warns once for each label of a release before the work of `once` has ended', async () => {
     const { locks, warnings } = manualLocks();
     for (const [index, label] of ['import', 'import', 'export'].entries()) {
-      await locks.withLock(`key-${index}`, { once: 'work', label }, (lock) => lock.release());
+      await locks.withLock(`key-${index}`, { once: 'work', rememberFor: '1d', label }, (lock) => lock.release());
     }
     expect(warnings).toEqual([expect.stringContaining('key-0'), expect.stringContaining('key-2')]);
   });
@@ -239,8 +239,12 @@ describe('The option once, together with', () => {
 
   it('`minHold` tells a call whose wait ends that the holder has done the work meanwhile', async () => {
     const { locks, store, runtime } = manualLocks();
-    const holder = await new LockManager(store, {}, runtime).acquire('a', { once: 'import', minHold: '1m' });
-    const call = watch(locks.acquire('a', { once: 'import', wait: '5s' }));
+    const holder = await new LockManager(store, {}, runtime).acquire('a', {
+      once: 'import',
+      rememberFor: '1d',
+      minHold: '1m',
+    });
+    const call = watch(locks.acquire('a', { once: 'import', rememberFor: '1d', wait: '5s' }));
     await runtime.advance(1000);
     await holder.complete();
     await holder.release();

@@ -57,7 +57,7 @@ describe('toLockSettings', () => {
       signal,
       label: 'x'.repeat(128),
     });
-    expect(toLockSettings({ once: 'users' })).toMatchObject({ once: 'users', reentrant: false });
+    expect(toLockSettings({ once: 'users', rememberFor: '1d' })).toMatchObject({ once: 'users', reentrant: false });
   });
 
   it.each(['once', 'signal', 'label', 'reentrant', 'mode'])('rejects %s as a default of all locks', (name) => {

@@ -10,12 +10,12 @@ Logger.overrideLogger(false);
 
 describe('A call that `once` skips', () => {
   class Payments {
-    @WithLock('wallet', { once: (event: { id?: string }) => `deposit:${event.id}` })
+    @WithLock('wallet', { once: (event: { id?: string }) => `deposit:${event.id}`, rememberFor: '1d' })
     async deposit(_event: object): Promise<string> {
       return 'saved';
     }
 
-    @WithLock('wallet', { once: (event: { id?: string }) => `refund:${event.id}` })
+    @WithLock('wallet', { once: (event: { id?: string }) => `refund:${event.id}`, rememberFor: '1d' })
     async refund(_event: object): Promise<void> {}
   }
 
@@ -23,7 +23,7 @@ describe('A call that `once` skips', () => {
     'warns once of the key %s',
     async (key) => {
       const { locks, warnings } = manualLocks();
-      const pay = () => locks.withLock(['account', key], { once: 'pay' }, () => 'paid');
+      const pay = () => locks.withLock(['account', key], { once: 'pay', rememberFor: '1d' }, () => 'paid');
       expect([await pay(), await pay(), await pay()]).toEqual(['paid', undefined, undefined]);
       expect(warnings).toEqual([expect.stringContaining(`its key "${key}" seems to lack an id`)]);
     },
@@ -31,8 +31,8 @@ describe('A call that `once` skips', () => {
 
   it('warns in tryAcquire', async () => {
     const { locks, warnings } = manualLocks();
-    await locks.withLock('pay:undefined', { once: 'pay' }, () => undefined);
-    expect(await locks.tryAcquire('pay:undefined', { once: 'pay' })).toBeNull();
+    await locks.withLock('pay:undefined', { once: 'pay', rememberFor: '1d' }, () => undefined);
+    expect(await locks.tryAcquire('pay:undefined', { once: 'pay', rememberFor: '1d' })).toBeNull();
     expect(warnings).toHaveLength(1);
   });
 
@@ -62,8 +62,9 @@ describe('A call that `once` skips', () => {
     const { locks, warnings } = manualLocks();
     const work = jest.fn();
     for (const id of [1, 2]) {
-      for (const key of ['pay:x-NaN_7', 'pay:xNaN', 'add-not-null']) await locks.withLock(key, { once: 'run' }, work);
-      await locks.withLock('stock:undefined', { once: `order:${id}` }, work);
+      for (const key of ['pay:x-NaN_7', 'pay:xNaN', 'add-not-null'])
+        await locks.withLock(key, { once: 'run', rememberFor: '1d' }, work);
+      await locks.withLock('stock:undefined', { once: `order:${id}`, rememberFor: '1d' }, work);
     }
     expect(work).toHaveBeenCalledTimes(5);
     expect(warnings).toEqual([]);
@@ -75,7 +76,7 @@ describe('A scheduled job whose key has `undefined`', () => {
 
   it.each([
     ['is silent if another instance has made the run', {}, 2, 0],
-    ['warns on each instance if its own `once` skips it', { once: 'send' }, 1, 2],
+    ['warns on each instance if its own `once` skips it', { once: 'send', rememberFor: '1d' }, 1, 2],
   ])('%s', async (_, options, runs, warnings) => {
     const send = jest.fn();
     const decorators = [Cron('* * * * *', UTC), WithLock('report:undefined', { wait: 5, ...options })];

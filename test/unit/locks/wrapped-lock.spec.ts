@@ -32,7 +32,7 @@ describe.each<[string, (lock: Lock) => Lock]>([
   });
 
   it('renews, completes and releases the lock itself', async () => {
-    const lock = await locks.acquire('b', { once: 'march' });
+    const lock = await locks.acquire('b', { once: 'march', rememberFor: '1d' });
     const wrapped = wrap(lock);
     await wrapped.renew();
     await wrapped.complete();

@@ -14,13 +14,13 @@ class Bills {
   readonly callbacks: Done[] = [];
 
   @Process('callback')
-  @WithLock('bill', { once: 'send' })
+  @WithLock('bill', { once: 'send', rememberFor: '1d' })
   async withCallback(_job: object, done: Done): Promise<void> {
     this.callbacks.push(done);
   }
 
   @Process('token')
-  @WithLock('bill', { once: 'send' })
+  @WithLock('bill', { once: 'send', rememberFor: '1d' })
   async withToken(_job: object, @FencingToken() token: unknown): Promise<string> {
     return typeof token;
   }

@@ -11,7 +11,7 @@ import { manualLocks, steal } from '../../support/locks/manual-locks.js';
 
 type Source = () => Observable<unknown>;
 
-const ONCE = { once: 'pay' };
+const ONCE = { once: 'pay', rememberFor: '1d' };
 const GOES_ON = expect.stringMatching(/Wallet\.pay has unsubscribed.*goes on.*inside the method.*remove `once`/);
 const NO_MARKER = expect.stringMatching(/Wallet\.pay has unsubscribed.*no completion marker.*async service/);
 
@@ -282,7 +282,7 @@ describe('A locked Observable that is cancelled', () => {
 
   it('leaves its marker after the first value of a service, and warns once', async () => {
     const names = ['other', 'pay'];
-    const values = locked(threeSteps, { once: () => names.shift() });
+    const values = locked(threeSteps, { once: () => names.shift(), rememberFor: '1d' });
     await leaveAfter(1500, values);
     await leaveAfter(1500, values);
     expect([await isBusy(), await isDone(), signal.aborted]).toEqual([false, true, true]);
@@ -323,7 +323,12 @@ describe('The warning about a caller that has left', () => {
 
   it('appears once for each decision about a method', async () => {
     let calls = 0;
-    const values = locked(threeSteps, { once: () => `pay ${calls++}` }, 'account', MessagePattern('pay'));
+    const values = locked(
+      threeSteps,
+      { once: () => `pay ${calls++}`, rememberFor: '1d' },
+      'account',
+      MessagePattern('pay'),
+    );
     for (const ms of [100, 100, 1500, 1500]) {
       await leaveAfter(ms, values);
       await advance(3000);

@@ -21,11 +21,12 @@ describe('The advice of an error works for', () => {
 
   it('a call with `once` whose key the caller holds', async () => {
     const { locks } = manualLocks();
-    const nest = (key: string) => locks.withLock(key, () => locks.withLock('a', { once: 'work' }, done));
+    const nest = (key: string) =>
+      locks.withLock(key, () => locks.withLock('a', { once: 'work', rememberFor: '1d' }, done));
     await expect(nest('a')).rejects.toThrow(/move `once` there.*give the outer call another key\.$/);
     expect(await nest('b')).toBe('done');
     const share = () => locks.withLock('c', { reentrant: true }, done);
-    expect(await locks.withLock('c', { once: 'work' }, share)).toBe('done');
+    expect(await locks.withLock('c', { once: 'work', rememberFor: '1d' }, share)).toBe('done');
   });
 
   it('a leader that asks for its own key', async () => {

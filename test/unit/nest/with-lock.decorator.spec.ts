@@ -406,7 +406,7 @@ describe('@WithLock with the option once', () => {
   class Migration {
     ran: unknown[] = [];
     constructor(readonly version = 'v1') {}
-    @WithLock('template', { once: '{0.id}:{this.version}' })
+    @WithLock('template', { once: '{0.id}:{this.version}', rememberFor: '1d' })
     async template({ id }: { id: number }): Promise<string> {
       this.ran.push(id);
       return 'ran';
@@ -420,12 +420,12 @@ describe('@WithLock with the option once', () => {
       this.ran.push(id);
       return 'ran';
     }
-    @WithLock('observable', { once: '{0}' })
+    @WithLock('observable', { once: '{0}', rememberFor: '1d' })
     observable(source: Observable<unknown> | string): Observable<unknown> {
       this.ran.push(source);
       return of('a', 'b');
     }
-    @WithLock('cancelled', { once: 'once' })
+    @WithLock('cancelled', { once: 'once', rememberFor: '1d' })
     cancelled(source: Observable<unknown>): Observable<unknown> {
       return source;
     }
@@ -464,7 +464,8 @@ describe('@WithLock with the option once', () => {
   });
 
   it('refuses names that are no templates, as for keys', async () => {
-    const declare = (once: unknown, options = {}) => WithLock('key', { once: once as string, ...options });
+    const declare = (once: unknown, options = {}) =>
+      WithLock('key', { once: once as string, rememberFor: '1d', ...options });
     for (const once of ['{id}', 'a{', '{this}', '{0}{1}', '', 5, null]) {
       expect(() => declare(once)).toThrow(LockOptionsError);
     }
@@ -472,7 +473,7 @@ describe('@WithLock with the option once', () => {
     expect(() => declare(() => 'a', { reentrant: true })).toThrow('reentrant');
     expect(() => {
       class Service {
-        @WithLock('key', { once: '{0}' })
+        @WithLock('key', { once: '{0}', rememberFor: '1d' })
         async run(@FencingToken() _token?: number): Promise<void> {}
       }
       return Service;

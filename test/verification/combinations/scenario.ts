@@ -14,6 +14,7 @@ const call = fc.record({
   options: fc.record({
     wait: sometimes(4, 2),
     once: sometimes('settle', 3),
+    rememberFor: fc.constant('1d'),
     reentrant: sometimes(true, 4),
     slots: sometimes(2, 8),
     mode: sometimes('shared', 8),

@@ -74,7 +74,7 @@ class Webhooks {
   constructor(private readonly ledger: Ledger) {}
 
   @Post(':id')
-  @WithLock('webhook:{0}', { once: 'process', wait: '1m' })
+  @WithLock('webhook:{0}', { once: 'process', rememberFor: '1d', wait: '1m' })
   async receive(
     @Param('id') id: string,
     @Query('fail') fail: string,

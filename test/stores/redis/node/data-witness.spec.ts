@@ -192,7 +192,7 @@ describe('One Redis', () => {
     proxy.rewrite = (reply) =>
       Buffer.from(reply.toString().replace(/run_id:\w{40}/, `run_id:${randomBytes(20).toString('hex')}`));
     const instance = await open(`redis://127.0.0.1:${proxy.port}`);
-    await on(server, (redis) => redis.client('KILL', 'TYPE', 'normal'));
+    await on(server, (redis) => redis.call('CLIENT', 'KILL', 'TYPE', 'normal'));
     expect([await instance.ask(), instance.reports()]).toEqual(['granted', []]);
   });
 

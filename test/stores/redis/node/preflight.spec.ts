@@ -9,7 +9,6 @@ import type { RedlockStore } from '../../../../lib/stores/redis/redlock.store.js
 import { eventually } from '../../../support/eventually.js';
 import { bulk, FakeRedis } from '../../../support/proxies/fake-redis.js';
 import { LEAST_RULES, setUser } from '../../../support/servers/least-user.js';
-import { PHRASES } from '../../../support/phrases.js';
 import { RedisCluster } from '../../../support/servers/redis-cluster.js';
 import { startRedisNodes, stopAll, type RedisServer } from '../../../support/servers/redis-server.js';
 import { TcpProxy } from '../../../support/proxies/tcp-proxy.js';

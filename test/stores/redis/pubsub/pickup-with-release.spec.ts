@@ -255,8 +255,8 @@ describe.each(IS_THOROUGH ? TOPOLOGIES : TOPOLOGIES.slice(0, 1))('On %s, the nex
 
   it('does not repeat the work that the holder has completed', async () => {
     const { key, locks, queue } = await open();
-    const held = await locks.acquire(key, { once: 'paid' });
-    const outcome = (await queue({ once: 'paid' })).lock.catch((error: unknown) => error);
+    const held = await locks.acquire(key, { once: 'paid', rememberFor: '1d' });
+    const outcome = (await queue({ once: 'paid', rememberFor: '1d' })).lock.catch((error: unknown) => error);
     await held.complete();
     await held.release();
     expect(await outcome).toMatchObject({ name: expect.stringMatching(/Done/) });

@@ -82,7 +82,7 @@ describe('If the scheduler waits for a run in a shutdown', () => {
     const start = async () => {
       const Tenants = jobClass(
         'Tenants.bill',
-        [WithLock('tenant:{0}', { once: 'March' })],
+        [WithLock('tenant:{0}', { once: 'March', rememberFor: '1d' })],
         async (tenant: string, lock: Lock) => {
           await sleep(4000);
           lock.assertHeld();
@@ -141,7 +141,7 @@ describe('If the scheduler does not wait', () => {
     const Tasks = jobClass('Tasks.tick', [cron], () =>
       old.app
         .get(LockManager)
-        .withLock('all', { once: 'March', onLost: 'ignore' }, () =>
+        .withLock('all', { once: 'March', rememberFor: '1d', onLost: 'ignore' }, () =>
           sleep(2000).then(() => old.app.get(Tenants).bill('a')),
         ),
     );

@@ -67,7 +67,7 @@ describe('A call of a loop', () => {
   });
 
   it('starts again on a later instance after an error, if it names its work with `once`', async () => {
-    const options = { once: 'january' };
+    const options = { once: 'january', rememberFor: '1d' };
     await startLoop(ignoreError, { options, work: fail });
     await startLoop((bill) => sleep(1000).then(() => bill('a')), { options });
     await pass(12_000);
@@ -146,8 +146,8 @@ describe('A loop that waits for a taken key', () => {
   });
 
   it('is completed if the holder does the work of `once`', async () => {
-    await startLoop(billOne, { options: { once: 'january' } });
-    void world.operator.withLock('a', { once: 'january' }, () => sleep(12_000));
+    await startLoop(billOne, { options: { once: 'january', rememberFor: '1d' } });
+    void world.operator.withLock('a', { once: 'january', rememberFor: '1d' }, () => sleep(12_000));
     await pass(20_000);
     expect([started, (await status()).incomplete]).toEqual([[], undefined]);
   });

@@ -42,18 +42,21 @@ const incomplete = async () => (await world.operator.jobs())[0]!.incomplete;
 const holdTenant = (ms: number) => void world.operator.withLock('tenant:2', {}, () => sleep(ms));
 
 describe('A loop over a method with `oncePerTick`', () => {
-  it.each([{}, { once: 'january' }])('reports a key that other work has kept from running: %j', async (options) => {
-    const { health } = await startLoop({ options });
-    holdTenant(71_000);
-    await pass(78_000);
-    expect([billed.length, await incomplete()]).toEqual([TENANTS - 1, SOME_CALLS]);
-    expect(await health()).toMatchObject({ status: 'degraded' });
-    expect(linesWith(NAME)).toEqual([
-      expect.stringContaining('with the key "tenant:2"'),
-      expect.stringMatching(/only some of its calls.*--resolve/),
-    ]);
-    expect([await world.operator.resolveJob(NAME), await incomplete()]).toEqual([true, undefined]);
-  });
+  it.each([{}, { once: 'january', rememberFor: '1d' }])(
+    'reports a key that other work has kept from running: %j',
+    async (options) => {
+      const { health } = await startLoop({ options });
+      holdTenant(71_000);
+      await pass(78_000);
+      expect([billed.length, await incomplete()]).toEqual([TENANTS - 1, SOME_CALLS]);
+      expect(await health()).toMatchObject({ status: 'degraded' });
+      expect(linesWith(NAME)).toEqual([
+        expect.stringContaining('with the key "tenant:2"'),
+        expect.stringMatching(/only some of its calls.*--resolve/),
+      ]);
+      expect([await world.operator.resolveJob(NAME), await incomplete()]).toEqual([true, undefined]);
+    },
+  );
 
   it('runs that key once with `wait`, as the warning advises', async () => {
     for (const _ of [1, 2, 3]) await startLoop({ options: { wait: 5 } });

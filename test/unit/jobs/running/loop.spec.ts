@@ -16,7 +16,7 @@ describe('A loop', () => {
   it.each<[string, LoopOptions, boolean]>([
     ['returns', {}, true],
     ['throws', { work: fail }, false],
-    ['throws, and has `once`', { work: fail, options: { once: 'january' } }, false],
+    ['throws, and has `once`', { work: fail, options: { once: 'january', rememberFor: '1d' } }, false],
   ])('has succeeded only if a call has: its call %s', async (_, settings, hasSucceeded) => {
     await startLoop(ignoreError, settings);
     await startLoop((bill) => sleep(1000).then(() => ignoreError(bill)), settings);
@@ -135,10 +135,14 @@ describe('The outcome of a loop', () => {
   });
 
   it('is not reported for an interval whose work of `once` is done elsewhere', async () => {
-    const Invoices = jobClass(NAME, [WithLock('{0}', { oncePerTick: true, once: 'january' })], () => undefined);
+    const Invoices = jobClass(
+      NAME,
+      [WithLock('{0}', { oncePerTick: true, once: 'january', rememberFor: '1d' })],
+      () => undefined,
+    );
     const Tasks = jobClass('Tasks.tick', [Interval(5000)], () => app.get(Invoices).bill('a'));
     const { app, store } = await world.start([Invoices, Tasks]);
-    void world.operator.withLock('a', { once: 'january' }, () => sleep(9000));
+    void world.operator.withLock('a', { once: 'january', rememberFor: '1d' }, () => sleep(9000));
     await pass(12_000);
     expect([store.calls.inspect, (await status())?.lastSuccess]).toEqual([0, undefined]);
   });

@@ -59,7 +59,7 @@ describe('A run that has lost its lock and throws', () => {
     await passUntil(() => errors.length > 0);
     expect(await incomplete()).toEqual({ scheduledAt: DUE, result: 'lost', attempts: 1 });
     await pass(1800);
-    await world.operator.withLock(KEY, { once: markName(NAME, Number(DUE)) }, () => undefined);
+    await world.operator.withLock(KEY, { once: markName(NAME, Number(DUE)), rememberFor: '1d' }, () => undefined);
     await pass(3000);
     expect(starts).toEqual([DUE]);
   });

@@ -177,7 +177,7 @@ describe('A further call with the same key', () => {
 
   it('does not hide the failure of other work of `once`', async () => {
     const once = (_: string, __: unknown, { number }: { number: number }) => `invoice ${number}`;
-    await startLoop(billInvoices, { options: { once }, work: failingAt(1) });
+    await startLoop(billInvoices, { options: { once, rememberFor: '1d' }, work: failingAt(1) });
     await pass(15_000);
     expect([started.join(''), await result()]).toEqual(['aa', 'failed']);
   });

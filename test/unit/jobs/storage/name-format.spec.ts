@@ -15,7 +15,11 @@ describe('A run of a job whose history has the name format', () => {
     await addEvent('Former.bill scheduled', { nextAt: Number(DUE) });
     await start();
     await pass(9900);
-    await world.operator.withLock(KEY, { once: markName('Former.bill', Number(DUE)) }, () => undefined);
+    await world.operator.withLock(
+      KEY,
+      { once: markName('Former.bill', Number(DUE)), rememberFor: '1d' },
+      () => undefined,
+    );
     await pass(1000);
     expect(starts).toEqual([]);
   });

@@ -60,7 +60,7 @@ describe('A call must wait', () => {
   it('if the store grants its key, but cannot tell whether its work is done', async () => {
     const { runtime, store, waiting, ask } = setUp();
     store.fail('isDone', 'reject');
-    ask('call', { once: 'work' });
+    ask('call', { once: 'work', rememberFor: '1d' });
     await runtime.advance(1);
     expect([...waiting]).toEqual(['call']);
   });

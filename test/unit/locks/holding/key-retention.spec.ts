@@ -64,7 +64,7 @@ describe('The key of work that outlasts the shutdown timeout', () => {
 
   it('is free when work with `once` releases it, although that work never returns', async () => {
     const { runtime, locks } = manualLocks();
-    void locks.withLock('export', { once: 'March' }, (lock) => {
+    void locks.withLock('export', { once: 'March', rememberFor: '1d' }, (lock) => {
       lock.signal.addEventListener('abort', () => void lock.release());
       return new Promise(() => undefined);
     });

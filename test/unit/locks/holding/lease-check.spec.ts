@@ -42,7 +42,7 @@ describe('Work whose lease is stale', () => {
   it.each<[string, WithLockOptions]>([
     ['a plain lock', {}],
     ['`wait`', { wait: '1m' }],
-    ['`once`', { once: 'work' }],
+    ['`once`', { once: 'work', rememberFor: '1d' }],
     ['`slots`', { slots: 2 }],
     ['a reader', { mode: 'shared' }],
   ])('begins after a renewal, also if 100 calls with %s compute one after the other', async (_, options) => {
@@ -260,7 +260,7 @@ describe('Work whose lock has ended before it began', () => {
 
   it('does not repeat what another instance has completed meanwhile', async () => {
     const { runtime, memory, leases, callBehindBlock } = setUp();
-    const call = callBehindBlock(0, { once: 'work' }, () => {
+    const call = callBehindBlock(0, { once: 'work', rememberFor: '1d' }, () => {
       runtime.pause(40_000);
       void memory.acquire('b', 'another instance', TTL_MS);
       void memory.markDone('b', 'another instance', 'work', 3_600_000);

@@ -25,7 +25,7 @@ it('A shutdown does not wait for a waiting call whose refusal it delays', async 
   expect([shutdown.outcome, waiting.outcome]).toEqual([{ value: undefined }, 'pending']);
 });
 
-it.each([{}, { once: 'March' }])(
+it.each([{}, { once: 'March', rememberFor: '1d' }])(
   'A shutdown can keep a refusal from a consumer while a callback with %j runs, but not while a lock from `acquire` is held',
   async (options) => {
     const { locks } = manualLocks();

@@ -19,7 +19,7 @@ function setUp(host: Partial<ShutdownHost> = {}) {
   const checksLock = (lock: Lock) => work().then(() => lock.assertHeld());
 
   /** Runs the call in outer work that catches its error, during a shutdown. */
-  async function runAround(call: () => Promise<unknown>, options: { once?: string } = { once: 'March' }) {
+  async function runAround(call: () => Promise<unknown>, options: object = { once: 'March', rememberFor: '1d' }) {
     await memory.acquire('taken', 'another instance', 600_000);
     const outer = watch(locks.withLock('billing', options, () => call().catch(() => 'caught')));
     await runtime.advance(1);
@@ -79,7 +79,10 @@ describe('A request that a shutdown spares, and whose waiting call fails', () =>
   });
 
   it.each([
-    [{ once: 'March' }, [expect.stringMatching(/lock "billing".*runs again if the request is repeated/)]],
+    [
+      { once: 'March', rememberFor: '1d' },
+      [expect.stringMatching(/lock "billing".*runs again if the request is repeated/)],
+    ],
     [{}, []],
   ])('warns only if it loses a completion marker: %j', async (options, expected) => {
     const { warnings, runAround, stoppedCalls } = setUp(awaiting('request'));

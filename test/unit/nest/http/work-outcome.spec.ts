@@ -85,7 +85,7 @@ function createAdapter({ isFastify, isLate, middleware }: Route, handlerEnded: P
 
 /** Starts an application with one route, whose key is `order`. */
 async function start(route: Route) {
-  const { handler, form = '@Res()', options = { once: 'pay' }, operator = rx.identity } = route;
+  const { handler, form = '@Res()', options = { once: 'pay', rememberFor: '1d' }, operator = rx.identity } = route;
   const [timeout, handlerEnded, closed, released] = [deferred(), deferred(), deferred(), deferred()];
   let interceptorContext!: AsyncResource;
   let currentResponse: unknown;
@@ -338,7 +338,7 @@ describe('The work of a route with `once`', () => {
   it('is not done if its handler sends an error status with HTTP/2', async () => {
     class Orders {
       @Post()
-      @WithLock('order', { once: 'pay' })
+      @WithLock('order', { once: 'pay', rememberFor: '1d' })
       async pay(@Res() reply: any): Promise<void> {
         reply.status(402).send();
       }

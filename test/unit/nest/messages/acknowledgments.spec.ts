@@ -32,7 +32,7 @@ class Orders {
   async byProperty(@Payload() _order: object): Promise<void> {}
 
   @EventPattern('confirmed')
-  @WithLock('order:{0.id}', { once: 'confirm' })
+  @WithLock('order:{0.id}', { once: 'confirm', rememberFor: '1d' })
   async confirm(@Payload() _order: object): Promise<void> {}
 
   @EventPattern('cancelled')
@@ -86,7 +86,7 @@ describe('An event from RabbitMQ', () => {
 
   it('is acknowledged if its work is done, so that it does not come back without end', async () => {
     const { app, channel } = await startConsumer(Orders);
-    await app.get(LockManager).withLock('order:1', { once: 'confirm' }, () => undefined);
+    await app.get(LockManager).withLock('order:1', { once: 'confirm', rememberFor: '1d' }, () => undefined);
     await channel.deliver('confirmed', { id: 1 });
     await app.close();
     expect(channel.outcomes).toEqual(['acknowledged']);

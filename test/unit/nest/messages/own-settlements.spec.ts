@@ -31,13 +31,13 @@ describe.each(['async', 'observable'])('A handler for RabbitMQ with `once` (%s)'
     @UseInterceptors(interceptor)
     class Orders {
       @EventPattern('async')
-      @WithLock('order', { once: 'async' })
+      @WithLock('order', { once: 'async', rememberFor: '1d' })
       async bill(@Ctx() context: any): Promise<void> {
         for (const step of steps) settle(context, step);
       }
 
       @EventPattern('observable')
-      @WithLock('order', { once: 'observable' })
+      @WithLock('order', { once: 'observable', rememberFor: '1d' })
       billAsObservable(@Ctx() context: any): Observable<void> {
         return defer(async () => steps.forEach((step) => settle(context, step)));
       }
@@ -115,7 +115,7 @@ it('An Observable with `once` sends no `ack` for a message that an interceptor h
   @UseInterceptors(interceptor)
   class Orders {
     @EventPattern('ordered')
-    @WithLock('order', { once: 'bill' })
+    @WithLock('order', { once: 'bill', rememberFor: '1d' })
     bill(@Ctx() context: any): Observable<void> {
       begun.resolve();
       return from(work.promise).pipe(tap(() => settle(context, ack)));
@@ -135,7 +135,7 @@ it('A handler with `once` sends no `ack` from a callback for a message that othe
   @Controller()
   class Orders {
     @EventPattern('ordered')
-    @WithLock('order', { once: 'bill' })
+    @WithLock('order', { once: 'bill', rememberFor: '1d' })
     async bill(@Ctx() context: any): Promise<void> {
       withoutContext(context, (channel, message) => channel.nack(message, false, true));
       withoutContext(context, ack);
@@ -176,13 +176,13 @@ it.each([
   @Controller()
   class Orders {
     @EventPattern('ordered')
-    @WithLock('customer', place === 'handler' ? { once: 'bill' } : {})
+    @WithLock('customer', place === 'handler' ? { once: 'bill', rememberFor: '1d' } : {})
     async bill(@Ctx() context: any): Promise<void> {
       const watchdog = nextTurn().then(() => settle(context, nack));
       await Promise.all([this.send(watchdog), watchdog]);
     }
 
-    @WithLock('order', place === 'service' ? { once: 'bill' } : {})
+    @WithLock('order', place === 'service' ? { once: 'bill', rememberFor: '1d' } : {})
     async send(slowStep: Promise<void>): Promise<void> {
       await slowStep;
       sendBill();
@@ -214,7 +214,7 @@ describe('A service with `once` that settles a message', () => {
         for (const step of afterEnd) settle(context, step);
       }
 
-      @WithLock('order', { once: 'bill' })
+      @WithLock('order', { once: 'bill', rememberFor: '1d' })
       bill(context: any): Observable<void> {
         begun.resolve();
         return from(work.promise).pipe(tap(() => settle(context, lastStep)));
@@ -239,7 +239,7 @@ describe('A service with `once` that settles a message', () => {
     }
     const { app, channel } = await startConsumer(Orders);
     await channel.deliver('ordered', {});
-    const flush = (message: object, options: object = { once: 'flush' }) =>
+    const flush = (message: object, options: object = { once: 'flush', rememberFor: '1d' }) =>
       app.get(LockManager).withLock('buffer', options, () => ack(channel, message));
     return { channel, message: (await received.promise).getMessage(), flush };
   }
@@ -272,15 +272,15 @@ describe('A service with `once` that settles a message', () => {
   it("sends one `ack` for a message whose arrival the package hasn't seen", async () => {
     const { channel, flush } = await bufferMessage();
     await flush(OTHER_MESSAGE);
-    await flush(OTHER_MESSAGE, { once: 'second flush' });
+    await flush(OTHER_MESSAGE, { once: 'second flush', rememberFor: '1d' });
     expect(channel.outcomes).toEqual(['acknowledged']);
   });
 
   it('sends each `ack` for all open messages', async () => {
     const { channel, flush } = await bufferMessage();
     const all = { fields: { deliveryTag: 0 } };
-    await flush(all, { once: 'first batch' });
-    await flush(all, { once: 'second batch' });
+    await flush(all, { once: 'first batch', rememberFor: '1d' });
+    await flush(all, { once: 'second batch', rememberFor: '1d' });
     expect(channel.outcomes).toEqual(['acknowledged', 'acknowledged']);
   });
 

@@ -64,7 +64,7 @@ const locks = app.get(LockManager);
 locks.on('lost', ({ key, reason }) => void result.lost.push(`${key}: ${reason}`));
 
 /** A block can outlast the `wait` for a free key. With `once`, a call has several requests. */
-const OPTIONS = [{}, { wait: '1s' }, { once: 'bill' }] as const;
+const OPTIONS = [{}, { wait: '1s' }, { once: 'bill', rememberFor: '1d' }] as const;
 
 async function call(work: () => unknown = () => sleep(2)): Promise<void> {
   const options = OPTIONS[result.calls % OPTIONS.length]!;

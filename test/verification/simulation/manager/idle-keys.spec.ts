@@ -20,7 +20,10 @@ const MIXES: Pick<Mix, 'kinds'>[] = [
   { kinds: ['rate'] },
 ];
 
-async function findStall(mix: Mix, play: 'playMix' | 'playMixWithUnsortedReservations' = 'playMix'): Promise<MixResult | undefined> {
+async function findStall(
+  mix: Mix,
+  play: 'playMix' | 'playMixWithUnsortedReservations' = 'playMix',
+): Promise<MixResult | undefined> {
   for (let seed = 1; seed <= SEEDS; seed++) {
     const result = await call(play, mix, seed);
     if (result.longestIdleMs > LONGEST_IDLE_MS[mix.store] || result.errors.length > 0) return result;

@@ -7,7 +7,7 @@ export interface Order {
   readonly id: string;
 }
 
-export const LockedOrder = (once = 'bill'): MethodDecorator => Locked('order:{0.id}', { once });
+export const LockedOrder = (once = 'bill'): MethodDecorator => Locked('order:{0.id}', { once, rememberFor: '1d' });
 
 /** Shows each delivery, also one that doesn't reach its handler. */
 const arrivals = {

@@ -40,7 +40,7 @@ export async function serve({ imports = [], providers = [], record, Traced = () 
     }
 
     @Get('once/:id')
-    @Locked('order:{0}', { once: 'bill' })
+    @Locked('order:{0}', { once: 'bill', rememberFor: '1d' })
     async once(@Param('id') id: string): Promise<string> {
       await record(`bill ${id}`, () => work(id), app);
       return `billed ${id}`;

@@ -45,7 +45,7 @@ class Shop {
   }
 
   @Post('events/:id')
-  @WithLock('event:{0}', { once: 'process', wait: '1m' })
+  @WithLock('event:{0}', { once: 'process', rememberFor: '1d', wait: '1m' })
   async receive(@Param('id') id: string) {
     console.log(`Processing ${id};`);
   }

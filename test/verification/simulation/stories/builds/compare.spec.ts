@@ -13,7 +13,11 @@ const WITHOUT_CATCH_UP = `
   export * from './original.js';
   export const WithLock = (key, { catchUp, ...options } = {}) => original.WithLock(key, options);`;
 
-async function compareWith(commit: string, seeds: number[], trace = false): Promise<{ isSame: boolean; lines: string[] }> {
+async function compareWith(
+  commit: string,
+  seeds: number[],
+  trace = false,
+): Promise<{ isSame: boolean; lines: string[] }> {
   const lines: string[] = [];
   const selection = { commit, scenario: 'disabled', seeds, trace };
   return { isSame: await compare(LAST_RELEASE, selection, (line) => lines.push(line.trim())), lines };
@@ -35,11 +39,7 @@ describe('The comparison of the stories of two builds', () => {
   it('finds the runs that a build without `catchUp` drops, and its reports about them', async () => {
     const { isSame, lines } = await compareWith(mutant, [2, 7, 18]);
     expect(isSame).toBe(false);
-    expect(lines).toEqual(
-      expect.arrayContaining([
-        'XX',
-      ]),
-    );
+    expect(lines).toEqual(expect.arrayContaining(['XX']));
   });
 
   it('prints a story without a difference once for each build', async () => {

@@ -42,14 +42,14 @@ await report(['none', 'route'], async (place) => {
   @Controller()
   class Routes {
     @Get('answers')
-    @LockIf(isLocked, adapter, { once: 'answers' })
+    @LockIf(isLocked, adapter, { once: 'answers', rememberFor: '1d' })
     async answers(@Res() response: Response): Promise<void> {
       if (++deliveries.answers === 1) response.status(503).send('down');
       else response.send('booked');
     }
 
     @Get('throws')
-    @LockIf(isLocked, adapter, { once: 'throws' })
+    @LockIf(isLocked, adapter, { once: 'throws', rememberFor: '1d' })
     async throws(@Res() response: Response): Promise<void> {
       if (++deliveries.throws === 1) throw new Error('The database is down.');
       response.send('booked');
