@@ -20,7 +20,7 @@ describe('toLockSettings', () => {
       mode: 'exclusive',
       onLost: 'throw',
       once: undefined,
-      rememberForMs: 86_400_000,
+      rememberForMs: 0,
       signal: undefined,
     });
     expect(toLockSettings({})).toEqual(toLockSettings(undefined));

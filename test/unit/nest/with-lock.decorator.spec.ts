@@ -336,11 +336,11 @@ describe('@WithLock when the key is busy', () => {
     }
   }
 
-  it("skips scheduled methods and methods with onBusy 'skip', and rejects for plain methods", async () => {
+  it("skips methods with onBusy 'skip', and rejects for all others, also if they have a schedule", async () => {
     const service = made(Service);
     await using _ = await elsewhere.acquire('taken');
-    await expect(service.tickBelow()).resolves.toBeUndefined();
-    await expect(service.tickAbove()).resolves.toBeUndefined();
+    await expect(service.tickBelow()).rejects.toThrow(LockBusyError);
+    await expect(service.tickAbove()).rejects.toThrow(LockBusyError);
     await expect(service.skipping()).resolves.toBeUndefined();
     await expect(service.strictTick()).rejects.toThrow(LockBusyError);
     await expect(service.plain()).rejects.toThrow(LockBusyError);
@@ -358,16 +358,16 @@ describe('@WithLock when the key is busy', () => {
     await expect(made(Service).busyInside()).rejects.toThrow(LockBusyError);
   });
 
-  it('skips scheduled methods during a shutdown, and rejects for all others', async () => {
+  it('rejects for each method during a shutdown', async () => {
     const closed = new LockManager(new MemoryStore());
     await closed.shutdown();
     const service = Object.assign(new Service(), { [managerProperty()]: closed });
-    await expect(service.tickAbove()).resolves.toBeUndefined();
+    await expect(service.tickAbove()).rejects.toMatchObject({ code: 'LOCK_SHUTDOWN' });
     await expect(service.plain()).rejects.toMatchObject({ code: 'LOCK_SHUTDOWN' });
     await expect(service.skipping()).rejects.toMatchObject({ code: 'LOCK_SHUTDOWN' });
   });
 
-  it('skips scheduled methods while the store is unavailable, and rejects for plain methods', async () => {
+  it('rejects for each method while the store is unavailable', async () => {
     class Handlers extends Service {
       @tick()
       @WithLock('key', { onBusy: 'throw' })
@@ -376,8 +376,7 @@ describe('@WithLock when the key is busy', () => {
     const store = new FaultyStore(new MemoryStore());
     store.fail('acquire', 'reject');
     const service = withLocks(new Handlers(), new LockManager(store));
-    await expect(service.tickAbove()).resolves.toBeUndefined();
-    for (const call of [service.throwingTick(), service.skipping(), service.plain()]) {
+    for (const call of [service.tickAbove(), service.throwingTick(), service.skipping(), service.plain()]) {
       await expect(call).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
     }
   });
@@ -415,6 +414,7 @@ describe('@WithLock with the option once', () => {
       once(this: Migration, id: number) {
         return `${this.version}-${id}`;
       },
+      rememberFor: '1d',
     })
     async function(id: number): Promise<string> {
       this.ran.push(id);

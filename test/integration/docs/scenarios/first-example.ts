@@ -2,7 +2,7 @@ import { describe, expect, it, jest } from '@jest/globals';
 import type { INestApplicationContext, Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { MemoryStore } from 'nestjs-fenced-lock';
-import { LockingTestingModule } from 'nestjs-fenced-lock/testing';
+import { LockingTestingModule, runScheduled } from 'nestjs-fenced-lock/testing';
 import { cleanup } from '../cleanup.js';
 import type { Snippets } from '../snippets.js';
 
@@ -27,7 +27,10 @@ export function firstExample(snippets: Snippets): void {
       const store = new MemoryStore();
       const pods = [await application(BillingService, store), await application(BillingService, store)];
 
-      await Promise.all(pods.map((pod) => pod.get<{ bill(): Promise<void> }>(BillingService).bill()));
+      const time = new Date('2027-03-01T02:00:00Z');
+      await Promise.all(
+        pods.map((pod) => runScheduled(time, () => pod.get<{ bill(): Promise<void> }>(BillingService).bill())),
+      );
 
       expect(log.mock.calls.map(([message]) => message)).toEqual(['Sending invoices']);
     });

@@ -33,7 +33,7 @@ async function createController(options: WithLockDecoratorOptions) {
   return module.get(Reports);
 }
 
-describe.each<WithLockDecoratorOptions>([{}, { wait: '1s' }, { once: 'report' }])(
+describe.each<WithLockDecoratorOptions>([{}, { wait: '1s' }, { once: 'report', rememberFor: '1d' }])(
   'With %j, a mocked @Res()',
   (options) => {
     it('can still tell its calls', async () => {
