@@ -14,6 +14,7 @@ describe('toSettings', () => {
       ttlMs: 30_000,
       nodeTimeout: undefined,
       quarantine: undefined,
+      allowEviction: false,
       shutdownTimeoutMs: undefined,
       leaderElections: true,
       telemetry: false,

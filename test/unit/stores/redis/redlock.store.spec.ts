@@ -399,22 +399,23 @@ describe('The hand-offs of a RedlockStore', () => {
 
 it('A RedlockStore warns once about a minHold that is longer than the quarantine', async () => {
   const warnings: string[] = [];
-  const node = promisedNode('n', async (request) => models[0]!.serve(request));
+  const nodes = models.map((model, index) => promisedNode(`n${index}`, async (request) => model.serve(request)));
   const settings = { nodeTimeoutMs: TTL_MS, quarantineMs: 1000, log: (line: string) => void warnings.push(line) };
-  const quarantined = new RedlockStore([node], settings, systemRuntime);
+  const quarantined = new RedlockStore(nodes, settings, systemRuntime);
   for (const keepForMs of [1000, 2000, 3000]) await quarantined.release('a', 'owner', keepForMs);
   expect(warnings).toEqual([expect.stringContaining('a minHold of 2000 ms, which is longer than the quarantine')]);
 });
 
 it.each([
-  [1000, 1],
-  [0, 0],
-])('A RedlockStore with a quarantine of %i ms warns %i times about a longer ttl', async (quarantineMs, warnings) => {
-  const node = promisedNode('n', async () => ({ status: 'yes', token: 1 }));
+  [3, 1000, 1],
+  [3, 0, 0],
+  [1, 1000, 0],
+])('%i nodes with a quarantine of %i ms warn %i times about a longer ttl', async (length, quarantineMs, warnings) => {
+  const nodes = Array.from({ length }, (_, at) => promisedNode(`n${at}`, async () => ({ status: 'yes', token: 1 })));
   for (const isShared of [false, true]) {
     const log = jest.fn();
-    const single = new RedlockStore([node], { nodeTimeoutMs: TTL_MS, quarantineMs, log }, systemRuntime);
-    await (isShared ? single.shared : single).acquire('a', 'x', 2000);
+    const tested = new RedlockStore(nodes, { nodeTimeoutMs: TTL_MS, quarantineMs, log }, systemRuntime);
+    await (isShared ? tested.shared : tested).acquire('a', 'x', 2000);
     expect(log).toHaveBeenCalledTimes(warnings);
   }
 });
