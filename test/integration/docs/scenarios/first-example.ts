@@ -2,7 +2,7 @@ import { describe, expect, it, jest } from '@jest/globals';
 import type { INestApplicationContext, Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { MemoryStore } from 'nestjs-fenced-lock';
-import { LockingTestingModule, runScheduled } from 'nestjs-fenced-lock/testing';
+import { LockingTestingModule, TestLocks } from 'nestjs-fenced-lock/testing';
 import { cleanup } from '../cleanup.js';
 import type { Snippets } from '../snippets.js';
 
@@ -29,7 +29,9 @@ export function firstExample(snippets: Snippets): void {
 
       const time = new Date('2027-03-01T02:00:00Z');
       await Promise.all(
-        pods.map((pod) => runScheduled(time, () => pod.get<{ bill(): Promise<void> }>(BillingService).bill())),
+        pods.map((pod) =>
+          pod.get(TestLocks).runScheduled(time, () => pod.get<{ bill(): Promise<void> }>(BillingService).bill()),
+        ),
       );
 
       expect(log.mock.calls.map(([message]) => message)).toEqual(['Sending invoices']);
