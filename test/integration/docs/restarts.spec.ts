@@ -1,6 +1,11 @@
 import { describe, expect, it } from '@jest/globals';
 import { NestFactory } from '@nestjs/core';
-import { DistributedLockModule, LockManager, type DistributedLockModuleOptions } from 'nestjs-fenced-lock';
+import {
+  DistributedLockModule,
+  LockManager,
+  type DistributedLockModuleOptions,
+  type LockError,
+} from 'nestjs-fenced-lock';
 import { postgres } from 'nestjs-fenced-lock/postgres';
 import { eventually } from '../../support/eventually.js';
 import { on } from '../../support/clients/on-redis.js';
@@ -35,19 +40,32 @@ async function observe(options: DistributedLockModuleOptions, event: () => Promi
 
   await event();
 
+  // The first instance is the one that can notice a loss.
+  const { nodes } = await eventually(async () => {
+    const health = await first.health();
+    expect(health.nodes.map(({ state }) => state)).not.toContain('down');
+    return health;
+  }, PATIENT);
   const second = await startInstance(options);
+  if (nodes[0]!.state === 'quarantine') return second.tryAcquire('export').catch((error: LockError) => error.code);
   await using later = await eventually(() => second.tryAcquire('export'), PATIENT);
   if (later) expect(later.fencingToken).toBeGreaterThan(earlier.fencingToken);
   return { firstHolds: earlier.held, secondHolds: later !== null, isRepeated: (await charge(second)) === 'charged' };
 }
 
 const UNCHANGED = { firstHolds: true, secondHolds: false, isRepeated: false };
+const PAUSED = 'LOCK_UNAVAILABLE';
 const FORGOTTEN = { firstHolds: true, secondHolds: true, isRepeated: true };
 
 describe('A restart, as docs/safety.md describes it,', () => {
-  it('gives a key two holders and repeats completed work on one Redis without persistence', async () => {
+  it('pauses new locks on one Redis without persistence', async () => {
     const server = await startRedis();
-    expect(await observe({ nodes: [server.url] }, () => server.restart())).toEqual(FORGOTTEN);
+    expect(await observe({ nodes: [server.url] }, () => server.restart())).toEqual(PAUSED);
+  });
+
+  it('gives a key two holders there with `quarantine: 0`, and repeats completed work', async () => {
+    const server = await startRedis();
+    expect(await observe({ nodes: [server.url], quarantine: 0 }, () => server.restart())).toEqual(FORGOTTEN);
   });
 
   it('changes nothing on one Redis that saves each write', async () => {
@@ -65,7 +83,7 @@ describe('A restart, as docs/safety.md describes it,', () => {
 
 describe('Clearing a cache, as docs/redis.md describes it,', () => {
   it.each([
-    { effect: 'deletes the locks in the same database', database: 0, expected: FORGOTTEN },
+    { effect: 'pauses the locks in the same database', database: 0, expected: PAUSED },
     { effect: 'leaves the locks in another database', database: 1, expected: UNCHANGED },
   ])('$effect', async ({ database, expected }) => {
     const server = await startRedis();

@@ -4,6 +4,7 @@ import { pathToFileURL } from 'node:url';
 import { systemRuntime, type Runtime } from '../../../lib/common/runtime.js';
 import type { LockManager } from '../../../lib/index.js';
 import * as connections from '../../../lib/stores/redis/connect-redis.js';
+import { on } from '../../support/clients/on-redis.js';
 import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 import { commitFolder, LAST_RELEASE } from '../../support/releases.js';
@@ -49,5 +50,32 @@ describe.each(DIRECTIONS)('A rolling deploy on one Redis, from %s to %s', (from,
     expect(await other.tryAcquire(key)).toBeNull();
     await last!.release();
     expect(await other.withLock(key, () => 'written')).toBe('written');
+  });
+});
+
+describe('Beside the last release, one Redis', () => {
+  async function connect(name: VersionName, url: string, quarantine?: '10m') {
+    const options = { nodes: [url], ttlMs: 600_000, nodeTimeout: '20s', ...(quarantine && { quarantine }) } as const;
+    const store = await CONNECTIONS[name].connectRedis(options);
+    onTestFinished(() => store.close());
+    return store;
+  }
+
+  it('pauses the new instances after a flush, and the old ones that have a `quarantine`', async () => {
+    const own = await RedisServer.start();
+    onTestFinished(() => own.stop());
+    const old = await connect('old', own.url);
+    await old.acquire('export', 'old', 600_000);
+    const updated = await connect('new', own.url);
+    expect(await updated.acquire('export', 'new', 600_000)).toMatchObject({ acquired: false });
+
+    await on(own, (redis) => redis.flushdb());
+    // A write of the old instance must not hide the loss.
+    await old.acquire('import', 'old', 600_000);
+    for (const store of [updated, await connect('old', own.url, '10m')]) {
+      await expect(store.acquire('export', 'second', 600_000)).rejects.toMatchObject({
+        causes: [{ untilMs: expect.any(Number) }],
+      });
+    }
   });
 });

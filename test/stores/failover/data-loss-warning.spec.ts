@@ -41,6 +41,20 @@ async function register(store: LockStore): Promise<{ check(): Promise<number> }>
   };
 }
 
+it('One Redis reports lost data once, also if the record of a job shows the loss first', async () => {
+  const [server] = await startRedis(1);
+  const lines: string[] = [];
+  const log = (line: string): void => void lines.push(line);
+  const store = await connectRedis({ nodes: [server!.url], ttlMs: 60_000, nodeTimeout: '20s', log });
+  lab.onEnd(() => store.close());
+  const job = await register(store);
+  await on(server!, (client) => client.flushdb());
+  await job.check();
+  await eventually(() => expect(lines).toEqual([expect.stringContaining(PHRASES.dataLoss)]));
+  expect(await job.check()).toBe(0);
+  expect(lines).toHaveLength(1);
+});
+
 describe('With three nodes, the warning about lost data', () => {
   async function start(): Promise<[RedisServer[], LockStore]> {
     const servers = await startRedis(3);

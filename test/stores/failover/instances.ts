@@ -8,6 +8,7 @@ import type { FailoverStore } from '../../../lib/stores/failover/failover.store.
 import type { RedisHealth } from '../../../lib/stores/failover/redis-health.js';
 import type { FailoverState } from '../../../lib/stores/lock-store.js';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
+import type { RedisStoreOptions } from '../../../lib/stores/redis/open-redlock.js';
 import type { RedisNodeOptions } from '../../../lib/stores/redis/redis-client.js';
 import { eventually } from '../../support/eventually.js';
 import type { PostgresLab } from '../postgres/postgres-lab.js';
@@ -28,7 +29,12 @@ export class Instance {
   coordinator!: FailoverCoordinator;
   store!: FailoverStore;
 
-  static async start(lab: PostgresLab, servers: Address | Address[], name: string): Promise<Instance> {
+  static async start(
+    lab: PostgresLab,
+    servers: Address | Address[],
+    name: string,
+    options: Pick<RedisStoreOptions, 'quarantine'> = { quarantine: 0 },
+  ): Promise<Instance> {
     const instance = new Instance();
     const { clock } = systemRuntime;
     const { aheadMs } = instance;
@@ -39,7 +45,7 @@ export class Instance {
     const log = (): void => undefined;
     const nodes = [servers].flat().map(({ url, keyPrefix = '' }) => ({ url, keyPrefix }));
     // A busy machine must not fail a step, and new nodes must grant at once.
-    const redis = await connectRedis({ nodes, ttlMs: TTL_MS, log, nodeTimeout: '20s', quarantine: 0 }, runtime);
+    const redis = await connectRedis({ nodes, ttlMs: TTL_MS, log, nodeTimeout: '20s', ...options }, runtime);
     const postgres = await lab.open();
     const settings = toFailoverSettings({ lease: `${LEASE_MS}ms` });
     const withoutTimers = { ...runtime, timers: { ...runtime.timers, start: () => () => undefined } };

@@ -283,6 +283,22 @@ describe('With a fallback, the minHold of an instance that has shut down', () =>
   });
 });
 
+it.each([
+  ['from a snapshot', 'needs no', true],
+  ['without data', 'has a', false],
+])('With a fallback, a Redis that restarts %s %s quarantine by default', async (_, __, hasSnapshot) => {
+  const redis = await startRedis();
+  const instance = await Instance.start(lab, redis, 'a', {});
+  if (hasSnapshot) await command(redis, 'SAVE');
+  await instance.hold('held');
+  await redis.restart();
+  await noticeRestart(instance);
+  await expect(attempt(instance)).rejects.toThrow(FORGOTTEN);
+  const observer = await connectRedis({ nodes: [redis.url], ttlMs: TTL_MS, nodeTimeout: '20s', readOnly: true });
+  lab.onEnd(() => observer.close());
+  expect((await observer.checkHealth()).nodes).toMatchObject([{ state: hasSnapshot ? 'up' : 'quarantine' }]);
+});
+
 it('With a fallback, a new connection to the same Redis interrupts no lock', async () => {
   const redis = await startRedis();
   const instance = await Instance.start(lab, redis, 'a');

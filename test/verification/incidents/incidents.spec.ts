@@ -201,7 +201,7 @@ describe('The first sign of an incident leads to its cause:', () => {
       expect(instance.log).toMatch(new RegExp(`Lock "ticket:8" is unavailable: (.*${reason}){2}`));
     });
     const { output } = await run('ls');
-    expect(output).toMatch(/3 of 3 servers started without data.* Nothing has to be repaired.* again in \d+s\.\n/);
+    expect(output).toMatch(/3 of 3 servers may have forgotten locks.* Nothing has to be repaired.* again in \d+s\.\n/);
   });
 
   it('if a lock is released by force, its holder logs who did it', async () => {

@@ -3,6 +3,7 @@ import { LockOptionsError } from '../../../../lib/common/errors.js';
 import { connectRedis } from '../../../../lib/stores/redis/connect-redis.js';
 import type { RedisStoreOptions } from '../../../../lib/stores/redis/open-redlock.js';
 import type { RedlockStore } from '../../../../lib/stores/redis/redlock.store.js';
+import { CliRun } from '../../../integration/cli/cli-run.js';
 import { on } from '../../../support/clients/on-redis.js';
 import { eventually } from '../../../support/eventually.js';
 import { onTestFinished } from '../../../support/on-test-finished.js';
@@ -61,6 +62,16 @@ describe('A Redis that evicts keys', () => {
     ]);
     await on(server, (redis) => redis.config('SET', 'maxmemory-policy', 'noeviction'));
     expect(await eventually(() => store.acquire('export', 'second', TTL_MS))).toMatchObject({ acquired: true });
+  });
+
+  it.each([
+    ['run export -- true', 64],
+    ['run export --allow-eviction -- true', 0],
+    ['ls', 0],
+  ])('ends the command `%s` with the code %i', async (command, code) => {
+    const run = await CliRun.start(command.split(' '), { REDIS_NODES: (await start('allkeys-lru')).url });
+    onTestFinished(() => run.kill());
+    expect(await run.exited).toMatchObject({ code });
   });
 
   it.each([
