@@ -18,7 +18,16 @@ export function adviseOnBusyKey(
   return advice.join(' ');
 }
 
-export const AVOID_PARALLEL_REENTRY = 'await them one after the other, or call a method without a lock';
+export const TURNS_IN_A_CIRCLE =
+  'Calls that share a lock take turns, and two of them wait for each other, because each has a key that the other needs. ' +
+  'Let each of them ask for all its keys at once, or await them one after the other.';
+
+export function adviseOnStalledTurn(waited: string): string {
+  return (
+    `Calls that share a lock take turns, and none of them has ended for ${waited}. ` +
+    'If the running one waits for this call, await them one after the other. If it only takes that long, raise the `wait` of this call.'
+  );
+}
 
 const WAIT_FOR_HOLDER =
   'If the holder does not await this call, as after `emit()`, give the call a `wait` that is longer than the work of the holder. ' +
@@ -26,7 +35,6 @@ const WAIT_FOR_HOLDER =
 const LEADER_KEEPS_KEY = "A leader keeps its key, so waiting can't help.";
 const SHARE_LOCK =
   'Pass `reentrant: true` to this call to share the lock already held. ' +
-  `Calls that share a lock don't exclude each other, so they must not run in parallel: ${AVOID_PARALLEL_REENTRY}. ` +
   'The outer call must take all keys of this one, and exclusively unless both have the same `mode` or `slots`.';
 const USE_OTHER_KEY = "A call with `once` can't share a lock, so give the outer call another key.";
 /** With another key, the completion marker would outlast a rollback of the outer transaction. */

@@ -2,9 +2,11 @@ import { parallelOption } from '../common/lock-key.js';
 import { OncePerMethod } from '../common/once-per-method.js';
 import { quote } from '../common/redact.js';
 import type { LockScope, ObservedTransaction } from './holding/lock-scope.js';
-import type { Work } from './holding/reentry-overlaps.js';
 import type { LockLog } from './lock-warnings.js';
+import type { Lock } from './lock.js';
 import type { LockSettings } from './lock.options.js';
+
+export type Work = (lock: Lock) => unknown;
 
 /** What JavaScript writes for a value that identifies nothing. */
 const MISSING_VALUES: readonly RegExp[] = [

@@ -262,7 +262,10 @@ describe('A call for the same key that the holder does not await', () => {
 
   it('keeps the key until the last of several re-entered calls has ended', async () => {
     const { locks } = manualLocks();
-    const inner = await locks.withLock('a', () => Promise.all([locks.acquire('a', SHARE), locks.acquire('a', SHARE)]));
+    const inner = await locks.withLock('a', async () => [
+      await locks.acquire('a', SHARE),
+      await locks.acquire('a', SHARE),
+    ]);
     const [first, second] = inner!;
     await second.release();
     expect([first.held, await locks.isLocked('a')]).toEqual([true, true]);

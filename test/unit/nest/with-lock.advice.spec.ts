@@ -15,7 +15,7 @@ describe('The advice of an error works for', () => {
   it('a key that the caller holds', async () => {
     const { locks } = manualLocks();
     const nest = (options: LockOptions) => locks.withLock('a', () => locks.withLock('a', options, done));
-    await expect(nest({})).rejects.toThrow(/`reentrant: true`.*must not run in parallel/);
+    await expect(nest({})).rejects.toThrow(/`reentrant: true`.*share the lock/);
     expect(await nest({ reentrant: true })).toBe('done');
   });
 

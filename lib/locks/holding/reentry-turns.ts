@@ -1,0 +1,141 @@
+import { AsyncVariable } from '../../common/async-variable.js';
+import { LockReentryError } from '../../common/errors.js';
+import { formatDuration } from '../../common/format-duration.js';
+import { adviseOnStalledTurn, TURNS_IN_A_CIRCLE } from '../../common/lock-advice.js';
+import { startPause, type Runtime } from '../../common/runtime.js';
+import type { Lock } from '../lock.js';
+import type { LockSettings } from '../lock.options.js';
+import { currentLink, scopesOf } from './lock-scope.js';
+import { isReleased } from './reentrancy.js';
+
+/** What a call asks for. The lock can have more keys. */
+interface Request {
+  readonly keys: readonly string[];
+  readonly isShared: boolean;
+  /** The running calls that it is inside of. They lend it their turn. */
+  readonly outer: readonly Turn[];
+}
+
+interface Turn extends Request {
+  readonly id: number;
+  readonly handle: Lock;
+}
+
+/** Waiting calls with the same request. If the first one can't begin, none can. */
+interface Line extends Request {
+  readonly calls: Map<Turn, () => void>;
+}
+
+/** `acquire` opens no scope, so its handles are noted in the async context of the code that has asked for them. */
+const acquiredHandles = new AsyncVariable<readonly Lock[]>();
+
+/** Must be called before `acquire` returns its promise. Later calls of its caller are then inside of `handle`. */
+export function noteAcquired(handle: Lock): void {
+  acquiredHandles.enterWith([...(acquiredHandles.getStore() ?? []).filter((each) => !isReleased(each)), handle]);
+}
+
+const turnsByLock = new WeakMap<Lock, ReentryTurns>();
+
+export function turnsOf(lock: Lock, runtime: Runtime): ReentryTurns {
+  const turns = turnsByLock.get(lock) ?? new ReentryTurns(runtime);
+  turnsByLock.set(lock, turns);
+  return turns;
+}
+
+/** Lets the calls that share one lock exclude each other, as their own locks would. */
+export class ReentryTurns {
+  readonly #running = new Map<Lock, Turn>();
+  readonly #lines = new Map<string, Line>();
+  /** The running calls whose caller has their handle. Calls that start together with one are not inside of it. */
+  readonly #delivered = new WeakSet<Lock>();
+  #lastId = 0;
+  #lastEndAt = Number.NEGATIVE_INFINITY;
+
+  constructor(private readonly runtime: Runtime) {}
+
+  /**
+   * Resolves when the call has its turn. Must be called in the async context of the call.
+   * @throws LockReentryError if the calls wait for each other, or seem to; the reason of an aborted `signal`
+   */
+  async take(handle: Lock, keys: readonly string[], settings: LockSettings): Promise<void> {
+    const around = [...scopesOf(currentLink()).map((scope) => scope.handle), ...(acquiredHandles.getStore() ?? [])];
+    const outer = around.flatMap((each) => (this.#delivered.has(each) && this.#running.get(each)) || []);
+    const turn: Turn = { id: ++this.#lastId, handle, keys, isShared: settings.mode === 'shared', outer };
+    const [blocker] = this.#findBlockers(turn);
+    if (!blocker) this.#running.set(handle, turn);
+    // Without a wait, the work would begin on the stack of its caller, which a deep recursion would overflow.
+    await (blocker &&
+      this.#wait(
+        turn,
+        keys.find((key) => blocker.keys.includes(key))!,
+        settings,
+      ));
+    this.#delivered.add(handle);
+  }
+
+  end(handle: Lock): void {
+    if (!this.#running.delete(handle)) return;
+    this.#lastEndAt = this.runtime.clock.monotonic();
+    const firstId = ({ calls }: Line): number => calls.keys().next().value!.id;
+    for (const line of [...this.#lines.values()].sort((one, other) => firstId(one) - firstId(other))) {
+      for (const [turn, begin] of line.calls) {
+        if (this.#findBlockers(turn).length > 0) break;
+        this.#running.set(turn.handle, turn);
+        begin();
+      }
+    }
+  }
+
+  #wait(turn: Turn, key: string, { waitMs, ttlMs, signal }: LockSettings): Promise<void> {
+    if (this.#closesCircle(turn)) throw new LockReentryError(key, TURNS_IN_A_CIRCLE);
+    const { keys, isShared, outer } = turn;
+    const name = JSON.stringify([keys, isShared, outer.map(({ id }) => id)]);
+    const line = this.#lines.get(name) ?? { keys, isShared, outer, calls: new Map() };
+    this.#lines.set(name, line);
+    // A call can also wait for this one through a promise or a database, which only the lack of progress shows.
+    const limitMs = Math.max(waitMs, ttlMs);
+    return new Promise((resolve, reject) => {
+      const leaveLine = (): void => {
+        cancelTimer();
+        signal?.removeEventListener('abort', onAbort);
+        line.calls.delete(turn);
+        if (line.calls.size === 0) this.#lines.delete(name);
+      };
+      const fail = (error: unknown): void => {
+        leaveLine();
+        reject(error as Error);
+      };
+      const onAbort = (): void => fail(signal!.reason);
+      const checkProgress = (): void => {
+        const remainingMs = Math.ceil(this.#lastEndAt + limitMs - this.runtime.clock.monotonic());
+        if (remainingMs > 0) cancelTimer = startPause(this.runtime, checkProgress, remainingMs);
+        else fail(new LockReentryError(key, adviseOnStalledTurn(formatDuration(limitMs))));
+      };
+      let cancelTimer = Number.isFinite(limitMs) ? startPause(this.runtime, checkProgress, limitMs) : () => undefined;
+      signal?.addEventListener('abort', onAbort);
+      line.calls.set(turn, () => {
+        leaveLine();
+        resolve();
+      });
+    });
+  }
+
+  #findBlockers({ keys, isShared, outer }: Request): Turn[] {
+    const lenders = new Set(outer);
+    return [...this.#running.values()].filter(
+      (turn) => !lenders.has(turn) && !(isShared && turn.isShared) && turn.keys.some((key) => keys.includes(key)),
+    );
+  }
+
+  /** Whether the call would wait for one that it is inside of. A call ends only after those inside of it. */
+  #closesCircle(request: Request): boolean {
+    const awaited = new Set(this.#findBlockers(request));
+    for (const turn of awaited) {
+      if (request.outer.includes(turn)) return true;
+      for (const line of this.#lines.values()) {
+        if (line.outer.includes(turn)) for (const blocker of this.#findBlockers(line)) awaited.add(blocker);
+      }
+    }
+    return false;
+  }
+}
