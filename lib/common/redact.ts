@@ -1,3 +1,4 @@
+import { LockError } from './lock-error.js';
 import { toPrintable } from './printable.js';
 
 const LONGEST_SHOWN = 80;
@@ -38,9 +39,14 @@ export function describeValue(value: unknown): string {
   return shorten(String(value));
 }
 
+/** Returns the message of any error for a log. */
+export function fullMessageOf(error: Error): string {
+  return error instanceof LockError ? error.fullMessage : error.message;
+}
+
 /** Returns the message of an error from outside this module, without the credentials in it. */
 export function messageOf(error: unknown): string {
-  if (error instanceof Error) return redact(error.message);
+  if (error instanceof Error) return redact(fullMessageOf(error));
   return redact(lacksText(error) ? withoutPasswords(describeThrown(error), withoutCredentials) : String(error));
 }
 

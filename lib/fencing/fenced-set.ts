@@ -93,7 +93,7 @@ export async function fencedGet(
   lock: FencingLock | { readonly token: number | undefined } | undefined,
 ): Promise<string | null> {
   const reply = await run(redis, GET, key, lock);
-  if (reply.length !== 2) throw unexpectedReply(key);
+  if (reply.length !== 2) throw unexpectedReply();
   return reply[1] as string | null;
 }
 
@@ -117,7 +117,7 @@ async function run(
   });
   // Only the token shows that this is the reply of the script.
   const place = `the key ${quote(tokenKey(key))}`;
-  if (!Array.isArray(reply) || !isClaimed(reply[0], key, token, place)) throw unexpectedReply(key);
+  if (!Array.isArray(reply) || !isClaimed(reply[0], key, token, place)) throw unexpectedReply();
   return reply as readonly unknown[];
 }
 
@@ -138,9 +138,9 @@ function toScriptingClient(redis: ScriptingClient | NodeRedisScriptingClient): S
 }
 
 /** Doesn't contain the reply, which may be the result of another command, with secret data. */
-function unexpectedReply(key: string): Error {
+function unexpectedReply(): Error {
   return new Error(
-    `The script for ${quote(key)} may not have run, because the client returned an unexpected reply. If the client is in a transaction (MULTI), use another client for guarded writes.`,
+    'The script of a guarded write may not have run, because the client returned an unexpected reply. If the client is in a transaction (MULTI), use another client for guarded writes.',
   );
 }
 

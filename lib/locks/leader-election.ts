@@ -3,7 +3,7 @@ import type { Duration } from '../common/duration.js';
 import { LockLostError, LockOptionsError, LockShutdownError } from '../common/errors.js';
 import { toKeys } from '../common/lock-key.js';
 import { pause } from '../common/promises.js';
-import { quote, stackOf } from '../common/redact.js';
+import { fullMessageOf, quote, stackOf } from '../common/redact.js';
 import type { Keys } from './acquiring/acquirer.js';
 import { ElectionFailures } from './election-failures.js';
 import type { HeldLock } from './holding/held-lock.js';
@@ -148,7 +148,7 @@ export class LeaderElector implements Election {
           continue;
         }
       } catch (error) {
-        if (!signal.aborted) this.#failures.log((error as Error).message, startedAt);
+        if (!signal.aborted) this.#failures.log(fullMessageOf(error as Error), startedAt);
       }
       if (!signal.aborted) await pause(runtime, this.#failures.count(startedAt), signal);
     }

@@ -46,7 +46,7 @@ export class CallSpans implements CallTracer {
     const outcome = error instanceof LockError ? error.code.toLowerCase().replace(/^lock_/, '') : 'error';
     span.setAttribute('lock.outcome', outcome);
     if (error instanceof LockBusyError) return;
-    // The messages of lock errors contain keys.
+    // The full message of a lock error contains its key.
     const message = error instanceof LockError ? error.code : describeError(error);
     span.setStatus({ code: this.otel.SpanStatusCode.ERROR, message });
   }

@@ -41,7 +41,7 @@ export class DemoController {
       await this.locks.withLock(`ready:${this.bank.instance}`, () => undefined);
     } catch (error) {
       // The library's exception filter would log a warning, but this error is expected after a start.
-      if (error instanceof LockUnavailableError) throw new ServiceUnavailableException(error.message);
+      if (error instanceof LockUnavailableError) throw new ServiceUnavailableException(error.fullMessage);
       throw error;
     }
   }

@@ -33,7 +33,7 @@ export class JobOutages {
   }
 
   #report(event: string, error: LockUnavailableError): Outage {
-    const { causes, message } = error;
+    const { causes, fullMessage } = error;
     const startedAt = this.context.runtime.clock.monotonic();
     const outage = this.#outage ?? { startedAt, loggedReasons: new Set(), skippedRuns: new Map<string, number>() };
     this.#outage = outage;
@@ -43,7 +43,7 @@ export class JobOutages {
       causes.length === 0 ? [NO_RESPONSE] : causes.filter(({ untilMs }) => untilMs === undefined).map(reasonOf);
     const isNews = reasons.some((reason) => !outage.loggedReasons.has(reason));
     if (!isNews) {
-      this.context.log.debug(`${event} ${message}`);
+      this.context.log.debug(`${event} ${fullMessage}`);
       return outage;
     }
     for (const reason of reasons) outage.loggedReasons.add(reason);
@@ -51,7 +51,7 @@ export class JobOutages {
       ? 'the requests before them are sent'
       : 'the store responds again, or a configured `fallback` takes over';
     this.context.log.error(
-      `${event} ${message} Scheduled jobs can't run until ${end}. Further delayed and skipped runs are logged at debug level.`,
+      `${event} ${fullMessage} Scheduled jobs can't run until ${end}. Further delayed and skipped runs are logged at debug level.`,
     );
     return outage;
   }

@@ -80,11 +80,11 @@ export class HistoryFailures {
     this.context.log.warn('The runs of scheduled jobs are recorded again.');
   }
 
-  #report(failed: WriteTarget | 'read', { message }: LockUnavailableError): void {
+  #report(failed: WriteTarget | 'read', { fullMessage }: LockUnavailableError): void {
     if (this.#reported !== undefined) return;
     this.#reported = failed;
     this.context.log.warn(
-      `The runs of scheduled jobs are not recorded. ${message} Jobs still run as long as their locks work, but missed runs may be neither reported nor caught up. ` +
+      `The runs of scheduled jobs are not recorded. ${fullMessage} Jobs still run as long as their locks work, but missed runs may be neither reported nor caught up. ` +
         'Fix that cause, and keep this instance running until it logs that runs are recorded again, because only its memory has their results.',
     );
   }

@@ -27,7 +27,7 @@ export const listenerCaller: Caller = {
     // An unhandled rejection would end the process. Other errors do that without a lock, too.
     return result.catch((error: unknown) => {
       if (!(error instanceof LockError)) throw error;
-      logger.error(`The listener ${call.instanceName} has failed. ${error.message}`);
+      logger.error(`The listener ${call.instanceName} has failed. ${error.fullMessage}`);
     });
   },
 

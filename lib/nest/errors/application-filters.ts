@@ -123,7 +123,7 @@ function findFilter(filters: readonly FilterEntry[], error: Error): FilterEntry 
   return filters.find(({ exceptionMetatypes: types }) => !types.length || types.some((type) => error instanceof type));
 }
 
-/** Such a filter was written for lock errors, so it gets their whole message. */
+/** Such a filter was written for lock errors, so it gets the original. */
 function namesLockError({ exceptionMetatypes }: FilterEntry, error: Error): boolean {
   return exceptionMetatypes.some(
     (type) => error instanceof type && (type === LockError || type.prototype instanceof LockError),

@@ -31,26 +31,20 @@ const GrpcStatus = {
   UNAVAILABLE: 14,
 } as const;
 
-const BUSY = 'This is in use by another request. Try again later.';
-const DONE = 'This has already been done.';
-const OUTDATED = 'A later request has replaced this one. Reload the data before you try again.';
-const RESUMED = 'This operation was already resumed, or it has expired.';
-const UNAVAILABLE = 'The service cannot do this at the moment. Try again later.';
-
 export function toResponse(exception: LockError): ErrorResponse {
-  const conflict = (message: string, grpcStatus: number): ErrorResponse => {
+  const { message } = exception;
+  const conflict = (grpcStatus: number): ErrorResponse => {
     return { status: 409, error: 'Conflict', message, grpcStatus, graphqlCode: exception.code };
   };
-  if (exception instanceof LockBusyError) return { ...conflict(BUSY, GrpcStatus.ABORTED), canRetry: true };
-  if (exception instanceof LockDoneError) return conflict(DONE, GrpcStatus.ALREADY_EXISTS);
-  if (exception instanceof StaleTokenError) return conflict(OUTDATED, GrpcStatus.ABORTED);
-  if (exception instanceof LockTicketError) return conflict(RESUMED, GrpcStatus.FAILED_PRECONDITION);
+  if (exception instanceof LockBusyError) return { ...conflict(GrpcStatus.ABORTED), canRetry: true };
+  if (exception instanceof LockDoneError) return conflict(GrpcStatus.ALREADY_EXISTS);
+  if (exception instanceof StaleTokenError) return conflict(GrpcStatus.ABORTED);
+  if (exception instanceof LockTicketError) return conflict(GrpcStatus.FAILED_PRECONDITION);
   if (exception instanceof LockUnavailableError) {
     const codes = { grpcStatus: GrpcStatus.UNAVAILABLE, graphqlCode: 'LOCK_UNAVAILABLE' };
-    return { status: 503, error: 'Service Unavailable', message: UNAVAILABLE, canRetry: true, ...codes };
+    return { status: 503, error: 'Service Unavailable', message, canRetry: true, ...codes };
   }
   if (exception instanceof LockFieldError) {
-    const message = `${exception.field} ${exception.problem}.`;
     return { status: 400, error: 'Bad Request', message, grpcStatus: GrpcStatus.INVALID_ARGUMENT };
   }
   return {
@@ -76,7 +70,7 @@ export function toHttpException({ status, error, message }: ErrorResponse): Http
 }
 
 /**
- * Returns a stand-in for a lock error, for filters that may send its message, its stack or its JSON to a client. It
+ * Returns a stand-in for a lock error, for filters that expect an HttpException, or send the stack or the JSON of an error to a client. It
  * passes the same `instanceof` checks and has the same fields. Its `cause` is the original.
  */
 export function toSafeError(exception: LockError): Error {
@@ -95,8 +89,8 @@ export function toSafeError(exception: LockError): Error {
   return hide(ORIGINAL_ERROR, error);
 }
 
-/** Returns the stack without the message, which contains the key. */
-function framesOf({ stack = '', message }: Error): string {
-  const start = stack.indexOf(`${message}\n    at `);
-  return start < 0 ? '' : stack.slice(start + message.length);
+/** Returns the stack without its first line, which contains the key. */
+function framesOf({ stack = '', fullMessage }: LockError): string {
+  const start = stack.indexOf(`${fullMessage}\n    at `);
+  return start < 0 ? '' : stack.slice(start + fullMessage.length);
 }

@@ -30,7 +30,7 @@ export function logLateRefusal(error: LockError, host: ArgumentsHost): void {
   const response = responseOf(host)!;
   const status = sentStatusOf(response);
   if (refusedRoutes.has(response) || status >= FIRST_ERROR_STATUS) return;
-  logger.error(`A locked call was refused after its request had been answered with ${status}. ${error.message}`);
+  logger.error(`A locked call was refused after its request had been answered with ${status}. ${error.fullMessage}`);
 }
 
 /**

@@ -3,7 +3,7 @@ import type { LockUnavailableError } from '../../common/errors.js';
 import { causedBy, FailureError, STORE_CLOSED } from '../../common/failure.js';
 import { formatDuration } from '../../common/format-duration.js';
 import { waitAtMost } from '../../common/promises.js';
-import { messageOf, quote } from '../../common/redact.js';
+import { fullMessageOf, messageOf, quote } from '../../common/redact.js';
 import type { Runtime } from '../../common/runtime.js';
 import { TOKENS_PER_MS } from '../../common/token-time.js';
 import type { FailoverRecord, FallbackStore, InstanceReport, SilentInstance } from '../fallback-store.js';
@@ -187,7 +187,7 @@ export class FailoverCoordinator {
       return this.lease.hasRecentReport || this.#stopped ? state : (await this.refresh()).state;
     } catch (error) {
       if (this.lease.ignoresLease) return 'REDIS';
-      const reason = `the failover state in PostgreSQL can't be read: ${(error as Error).message}`;
+      const reason = `the failover state in PostgreSQL can't be read: ${fullMessageOf(error as Error)}`;
       throw failoverError(key, causedBy(error, reason));
     }
   }
@@ -252,7 +252,7 @@ export class FailoverCoordinator {
       // A lock that has moved already prevents the return to Redis. Then only the confirmations end DRAINING.
       return latest.epoch === record.epoch && record.state === 'DRAINING' ? await this.#drain(record) : latest;
     } catch (error) {
-      this.#recordFailure((error as Error).message);
+      this.#recordFailure(fullMessageOf(error as Error));
       throw error;
     }
   }

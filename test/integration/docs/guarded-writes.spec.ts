@@ -35,7 +35,7 @@ describe('The page on guarded writes', () => {
 
   it('shows the message of a refused write', () => {
     const [shown] = codeBlocks(snippets.text, 'text');
-    expect(shown!.code.trim()).toBe(new StaleTokenError('wallet:5', 1_798_509_600_004_000).message);
+    expect(shown!.code.trim()).toBe(new StaleTokenError('wallet:5', 1_798_509_600_004_000).fullMessage);
   });
 
   it('shows a counter in Redis that rejects a stale token', async () => {

@@ -156,13 +156,13 @@ describe.each<[string, Type]>([
       expect(seen.map((error) => error instanceof LockBusyError)).toEqual([true, true, true, false, false, false]);
       expect([seen[0].key, seen[0].code, seen[5].result]).toEqual([KEY, 'LOCK_BUSY', 'secret-result']);
       expect(seen[5] instanceof HttpException).toBe(false);
-      expect(seen[5].cause.message).toContain(KEY);
+      expect(seen[5].cause.fullMessage).toContain(KEY);
     });
 
     it('@Catch(LockBusyError) gets the original error, and @Catch(HttpException) the other conflicts', async () => {
       await start(place, [BusyOnly, HttpOnly]);
       for (const path of ['service', 'stale', 'lost']) await (await get(path)).text();
-      expect(seen.map(({ code, message }) => [code, message.includes(KEY)])).toEqual([
+      expect(seen.map(({ code, stack }) => [code, stack.includes(KEY)])).toEqual([
         ['LOCK_BUSY', true],
         ['STALE_TOKEN', false],
       ]);

@@ -4,15 +4,12 @@ import { readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { PHRASES } from '../../support/phrases.js';
 import { swcOptions } from '../../support/processes/swc-options.mjs';
-import { Snippets } from '../docs/snippets.js';
 import { installApplication } from './application.js';
 
 const app = installApplication('neighbors');
 
 beforeAll(async () => {
   const folder = join(app.folder, 'programs');
-  const recipe = new Snippets('docs/security.md').claim('function hideLockError');
-  await writeFile(join(folder, 'hide-lock-error.ts'), recipe.code);
   for (const file of await readdir(folder)) {
     const { code } = await transform(await readFile(join(folder, file), 'utf8'), swcOptions);
     await writeFile(join(folder, file.replace(/\.ts$/, '.js')), code);
@@ -82,19 +79,14 @@ describe('A method that only returns its handler', () => {
 
 describe('A router without exception filters', () => {
   const INVITED = expect.stringMatching(/^200 .*invited/);
-  const LEAKING = { answers: [INVITED, expect.stringContaining(PHRASES.holder)], leaks: ['key', 'host', 'pid'] };
+  const REFUSED = { answers: [INVITED, expect.stringContaining('This is in use')], leaks: [] };
 
-  it.each(['nestjs-trpc', '@rekog/mcp-nest'])(
-    '%s sends the key and its holder, unless a service has the lock and `hideLockError` catches its error',
-    async (router) => {
-      expect(await run('routers', router)).toMatchObject({
-        none: { answers: [INVITED, INVITED], leaks: [] },
-        service: { answers: [INVITED, expect.stringContaining('This is in use.')], leaks: [] },
-        'service without the recipe': LEAKING,
-        // A lock on the procedure or tool itself fails before its `catch`.
-        above: LEAKING,
-        below: LEAKING,
-      });
-    },
-  );
+  it.each(['nestjs-trpc', '@rekog/mcp-nest'])('%s sends neither the key nor its holder', async (router) => {
+    expect(await run('routers', router)).toMatchObject({
+      none: { answers: [INVITED, INVITED], leaks: [] },
+      service: REFUSED,
+      above: REFUSED,
+      below: REFUSED,
+    });
+  });
 });

@@ -95,7 +95,7 @@ describe('PostgresStore with more requests than its connection can carry', () =>
     await waiting[4 * CALLS_PER_STATEMENT];
     const refused = await store.acquire('late', 'o', TTL_MS).catch((error: unknown) => error);
     expect(refused).toBeInstanceOf(LockUnavailableError);
-    expect((refused as Error).message).toMatch(
+    expect((refused as LockUnavailableError).fullMessage).toMatch(
       /^Lock "late" is unavailable: postgres 127\.0\.0\.1:\d+: this process sends more requests than its connection can carry, so this one would wait for \d+ ms\. Try again later\./,
     );
     expect(isOverload(refused)).toBe(true);

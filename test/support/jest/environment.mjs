@@ -4,6 +4,7 @@ import { createRequire } from 'node:module';
 import { setFlagsFromString } from 'node:v8';
 import { runInContext } from 'node:vm';
 import { LATE_OPTIMIZATION } from '../processes/v8-flags.mjs';
+import { withFullMessages } from './full-messages.mjs';
 
 const EVENT_METHODS = [
   ...['on', 'once', 'prependListener', 'off', 'removeListener', 'removeAllListeners'],
@@ -62,6 +63,10 @@ export default class Environment extends TestEnvironment {
 
   /** @type {import('@jest/types').Circus.EventHandler} */
   handleTestEvent = async (event, state) => {
+    if (event.name === 'setup') {
+      event.runtimeGlobals.expect = withFullMessages(event.runtimeGlobals.expect);
+      this.global['expect'] = event.runtimeGlobals.expect;
+    }
     if (event.name === 'run_start') state.testTimeout = this.#timeoutMs ?? state.testTimeout;
     if (event.name === 'run_describe_start') cleanUpInReverse(event.describeBlock);
     if (event.name === 'hook_failure' || event.name === 'test_fn_failure') this.#hasFailed = true;

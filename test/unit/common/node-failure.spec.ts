@@ -32,10 +32,10 @@ describe('The kind of a failure', () => {
 
   it('decides about the waiting and the advice, whatever the reason says', () => {
     const misleading = errorFor({ reason: 'NOAUTH for the certificate. Give a password' });
-    expect([isPermanent(misleading), misleading.message.includes(GENERAL_ADVICE)]).toEqual([false, true]);
+    expect([isPermanent(misleading), misleading.fullMessage.includes(GENERAL_ADVICE)]).toEqual([false, true]);
     expect(failureBehind(misleading.causes[0]!).serverCode).toBeUndefined();
     const explained = errorFor({ reason: 'r', kind: 'permanent-with-remedy' });
-    expect([isPermanent(explained), explained.message.includes(GENERAL_ADVICE)]).toEqual([true, false]);
+    expect([isPermanent(explained), explained.fullMessage.includes(GENERAL_ADVICE)]).toEqual([true, false]);
   });
 
   it('keeps deciding about the advice when a fallback makes the cause temporary', () => {
@@ -64,7 +64,7 @@ describe('The failure of a store that a user wrote', () => {
 
   it('keeps a field `kind` of its own, which decides nothing', () => {
     const cause = { node: 'n', reason: 'not connected (LOADING the data)', kind: 'store-closed' };
-    const { causes, message } = new LockUnavailableError('a', [cause]);
+    const { causes, fullMessage: message } = new LockUnavailableError('a', [cause]);
     expect([causes, message]).toEqual([[cause], expect.stringContaining(GENERAL_ADVICE)]);
     expect(failureBehind(causes[0]!).serverCode).toBe('LOADING');
   });

@@ -8,7 +8,7 @@ describe.each(['9b', '202e', '2028'])('A key with the character U+%s', (code) =>
 
   it('is escaped in the message of an error, but not in its field', () => {
     const error = new LockBusyError(key, undefined, 0);
-    expect(error.message).toContain(`"order:\\u{${code}}"`);
+    expect(error.fullMessage).toContain(`"order:\\u{${code}}"`);
     expect(error.key).toBe(key);
   });
 

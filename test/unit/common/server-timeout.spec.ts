@@ -55,7 +55,7 @@ describe('ServerTimeout', () => {
     const { timeout, reasons, block } = setUp();
     for (let blocks = 0; blocks < TIMEOUT_STEPS; blocks++) await block(3000);
     expect(reasons).toHaveLength(1);
-    expect(new LockUnavailableError('a', [{ node: 'n', ...timeout.explain() }]).message).toBe(
+    expect(new LockUnavailableError('a', [{ node: 'n', ...timeout.explain() }]).fullMessage).toBe(
       'Lock "a" is unavailable: n: no answer within 1000 ms, and the event loop of this process was blocked for at ' +
         'least 23000 ms. Move long synchronous work to a worker thread.',
     );

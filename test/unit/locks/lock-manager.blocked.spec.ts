@@ -38,13 +38,13 @@ describe('After the event loop was blocked for longer than the ttl,', () => {
     const { signal } = await locks.acquire('a');
     runtime.pause(40_000);
     await runtime.advance(0);
-    expect((signal.reason as LockLostError).message).toContain(LOSS);
+    expect((signal.reason as LockLostError).fullMessage).toContain(LOSS);
     expect(warnings).toEqual([expect.stringContaining(LOSS)]);
   });
 
   it('an attempt names the block instead of the nodes', async () => {
     const { runtime, locks } = setUp(() => ({ acquire: never }));
-    const failure = locks.acquire('a').catch((error: Error) => error.message);
+    const failure = locks.acquire('a').catch(String);
     await runtime.advance(0);
     runtime.pause(40_000);
     await runtime.advance(0);

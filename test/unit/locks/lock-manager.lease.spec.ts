@@ -123,7 +123,7 @@ describe('A lease', () => {
       expect(signal.aborted).toBe(true);
       expect(signal.reason).toBeInstanceOf(LockLostError);
       expect(signal.reason).toMatchObject({ reason: 'expired' });
-      expect(warnings).toContain(lock.loss!.message);
+      expect(warnings).toContain(lock.loss!.fullMessage);
     },
   );
 
@@ -143,7 +143,7 @@ describe('A lease', () => {
       expect(lock.held).toBe(false);
       expect(lock.loss).toBe(loss);
       expect(loss).toMatchObject({ reason: 'expired' });
-      expect(warnings).toEqual([loss!.message]);
+      expect(warnings).toEqual([loss!.fullMessage]);
       expect(runtime.pendingTimers).toBe(0);
     },
   );

@@ -261,7 +261,7 @@ describe('A locked Observable that is cancelled', () => {
     ])('frees the key of %s at once, and aborts the signal', async (_, source) => {
       await leaveAfter(100, locked(source, options));
       expect([await isBusy(), await isDone(), logs, setup.warnings]).toEqual([false, false, [], []]);
-      expect(signal.reason).toMatchObject({ reason: 'released', message: expect.stringContaining('unsubscribed') });
+      expect(signal.reason).toMatchObject({ reason: 'released', fullMessage: expect.stringContaining('unsubscribed') });
     });
   });
 

@@ -103,7 +103,10 @@ async function startApplication(providers: Type[], locks: ReturnType<typeof Dist
   const imports = [EventEmitterModule.forRoot(), CqrsModule.forRoot(), locks];
   const app = await Test.createTestingModule({ imports, providers }).compile();
   const errors: string[] = [];
-  app.useLogger({ log() {}, warn() {}, error: (line: unknown) => void errors.push(String(line)) });
+  // The emitter logs the message of an error, and then its stack.
+  const note = (line: unknown, stack?: string): void =>
+    void errors.push(stack?.includes('\n    at ') ? stack : String(line));
+  app.useLogger({ log() {}, warn() {}, error: note });
   await app.init();
   const emitter = app.get(EventEmitter2);
   const send = (id: number): void => {

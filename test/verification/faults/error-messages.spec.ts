@@ -26,7 +26,7 @@ describe.each([1, 3])('With %i nodes, the error message', (count) => {
     const before = Date.now();
     await using _ = await manager.acquire(key, { ttl: 20 });
     const error = await failure(other.acquire(key), LockBusyError);
-    expect(error.message).toMatch(
+    expect(error.fullMessage).toMatch(
       /\(pid \d+\).* \d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC.* (19|20) s\b.* \d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC/,
     );
     expect(error.holder).toEqual({ pod: podName(), pid: process.pid, since: expect.any(Date) });
@@ -38,16 +38,16 @@ describe.each([1, 3])('With %i nodes, the error message', (count) => {
     const key = lab.key();
     await (await manager.acquire(key, { minHold: 20 })).release();
     const error = await failure(other.acquire(key), LockBusyError);
-    expect(error.message).toMatch(/was released by \S+ \(pid \d+\), and stays taken for another .* \(`minHold`/);
-    expect(error.message).not.toContain(PHRASES.holder);
+    expect(error.fullMessage).toMatch(/was released by \S+ \(pid \d+\), and stays taken for another .* \(`minHold`/);
+    expect(error.fullMessage).not.toContain(PHRASES.holder);
   });
 
   it('for a failed renewal contains how long the lock is still held', async () => {
     const manager = await lab.createManager({ nodes: nodes() });
     const lock = await manager.acquire(lab.key(), { ttl: 60 });
     await Promise.all(servers.slice(0, count).map((server) => server.kill()));
-    const { message } = await failure(lock.renew(), LockUnavailableError);
-    expect(message).toMatch(/could not be renewed: .* still held for \d{5} ms: call `renew\(\)` again/);
+    const { fullMessage } = await failure(lock.renew(), LockUnavailableError);
+    expect(fullMessage).toMatch(/could not be renewed: .* still held for \d{5} ms: call `renew\(\)` again/);
     lock.assertHeld();
   });
 });
@@ -56,18 +56,18 @@ it('The error message for a split vote names no holder', async () => {
   const manager = await lab.createManager({ nodes: urls(servers) });
   const key = lab.key();
   await Promise.all(servers.map((server, node) => on(server, (redis) => redis.set(lockName(key), `other-${node}`))));
-  const { message } = await failure(manager.acquire(key), LockBusyError);
-  expect(message).toContain('none of them got a majority of the nodes');
-  expect(message).not.toContain(PHRASES.holder);
+  const { fullMessage } = await failure(manager.acquire(key), LockBusyError);
+  expect(fullMessage).toContain('none of them got a majority of the nodes');
+  expect(fullMessage).not.toContain(PHRASES.holder);
 });
 
 it('The error message for a renewal after the release advises to await all work in the callback', async () => {
   const manager = await lab.createManager({ nodes: urls(servers.slice(0, 1)) });
   let escaped!: Lock;
   await manager.withLock(lab.key(), (lock) => void (escaped = lock));
-  const { message } = await failure(escaped.renew(), LockLostError);
-  expect(message).toMatch(/went on after the lock was released\. Await all work inside the `withLock` callback/);
-  expect(message).not.toContain('`ttl`');
+  const { fullMessage } = await failure(escaped.renew(), LockLostError);
+  expect(fullMessage).toMatch(/went on after the lock was released\. Await all work inside the `withLock` callback/);
+  expect(fullMessage).not.toContain('`ttl`');
 });
 
 it('A shutdown with 250 locks logs each warning once, with the first keys', async () => {

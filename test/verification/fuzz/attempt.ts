@@ -9,7 +9,8 @@ export function attempt<T>(work: () => T): T | undefined {
     return work();
   } catch (error) {
     if (!(error instanceof LockOptionsError)) throw error;
-    if (error.message.length > LONGEST_MESSAGE) throw new Error(`A message of ${error.message.length} characters`);
+    if (error.fullMessage.length > LONGEST_MESSAGE)
+      throw new Error(`A message of ${error.fullMessage.length} characters`);
     return undefined;
   }
 }

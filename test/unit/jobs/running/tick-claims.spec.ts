@@ -48,7 +48,10 @@ describe('A lock inside of a cron job without the decorator', () => {
   ])('is busy on the other instances, which learn how to opt out: %s', async (_, code) => {
     await startThree(code);
     await pass(20_000);
-    const error = { code: 'LOCK_BUSY', message: expect.stringMatching(/"Tasks.tick".*`wait`.*`oncePerTick: false`/) };
+    const error = {
+      code: 'LOCK_BUSY',
+      fullMessage: expect.stringMatching(/"Tasks.tick".*`wait`.*`oncePerTick: false`/),
+    };
     expect([runs, errors, world.lines]).toMatchObject([1, [error, error], []]);
     expect(await world.operator.isLocked('mail')).toBe(false);
   });

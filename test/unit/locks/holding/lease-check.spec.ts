@@ -295,7 +295,7 @@ describe('Work whose lock has ended before it began', () => {
     );
     const call = watch(locks.withLock('b', { maxHold: '20ms' }, work));
     await runtime.advance(100);
-    expect(call.outcome).toMatchObject({ error: { message: expect.stringContaining('`maxHold`') } });
+    expect(call.outcome).toMatchObject({ error: { fullMessage: expect.stringContaining('`maxHold`') } });
   });
 
   it('is not requested again if it was transferred, and its ticket stays valid', async () => {

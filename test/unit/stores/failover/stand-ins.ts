@@ -227,5 +227,5 @@ export async function unavailableMessage(result: Promise<unknown>): Promise<stri
     (reason: unknown) => reason,
   );
   expect(error).toBeInstanceOf(LockUnavailableError);
-  return (error as Error).message;
+  return (error as LockUnavailableError).fullMessage;
 }

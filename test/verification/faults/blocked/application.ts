@@ -72,7 +72,7 @@ async function call(work: () => unknown = () => sleep(2)): Promise<void> {
 }
 
 function recordFailure(error: Error): void {
-  result.failed.push(error.message);
+  result.failed.push(String(error));
 }
 
 async function checkHealth(): Promise<void> {

@@ -30,7 +30,7 @@ describe('LockListing', () => {
     for (const replies of [[undefined], [FREE, undefined, undefined], [undefined, undefined, undefined]]) {
       const refused = await listLocks(...replies).catch((error: unknown) => error);
       expect(refused).toBeInstanceOf(LockUnavailableError);
-      expect((refused as Error).message).toMatch(/^Locks could not be listed: n\d: no answer/);
+      expect(String(refused)).toMatch(/: Locks could not be listed: n\d: no answer/);
     }
   });
 

@@ -4,8 +4,6 @@ import { Mutation, Router, TRPCModule } from 'nestjs-trpc';
 import { syncBuiltinESMExports } from 'node:module';
 import os from 'node:os';
 import { LockIf, Overlap, report, serve } from './common.js';
-// The test writes this file from the example in docs/security.md.
-import { hideLockError } from './hide-lock-error.js';
 
 const SECRETS = { key: 'customer:ada', host: 'internal-host', pid: `pid ${process.pid}` };
 
@@ -36,12 +34,12 @@ const { Api, Procedure, createModule, path, body } = {
   },
 }[process.argv[2]!]!;
 
-await report(['none', 'above', 'below', 'service', 'service without the recipe'], async (place) => {
+await report(['none', 'above', 'below', 'service'], async (place) => {
   const overlap = new Overlap();
 
   @Injectable()
   class Customers {
-    @LockIf(place.startsWith('service'), SECRETS.key)
+    @LockIf(place === 'service', SECRETS.key)
     async invite(): Promise<string> {
       await overlap.pause();
       return 'invited';
@@ -56,8 +54,7 @@ await report(['none', 'above', 'below', 'service', 'service without the recipe']
     @Procedure()
     @LockIf(place === 'below', SECRETS.key)
     async invite(): Promise<string> {
-      if (place === 'service without the recipe') return this.customers.invite();
-      return this.customers.invite().catch(hideLockError);
+      return this.customers.invite();
     }
   }
 

@@ -1,0 +1,51 @@
+import { errorObservers } from './error-observers.js';
+
+/** The base class of all errors of this module. Their `code` is stable. */
+export abstract class LockError extends Error {
+  /** A literal in each class, because a minifier may rename the class. */
+  abstract override readonly name: string;
+  abstract readonly code: string;
+  /**
+   * The text for logs, with keys, holders, servers and advice. `stack` and `toString()` have it too. `message` leaves
+   * these out if a client can cause the error, because routers send it to their clients.
+   */
+  declare readonly fullMessage: string;
+
+  /** @internal */
+  constructor(fullMessage?: string, options?: ErrorOptions) {
+    super(fullMessage, options);
+    // Not enumerable, because loggers would print it beside the stack.
+    Object.defineProperty(this, 'fullMessage', { value: this.message, configurable: true, writable: true });
+    for (const observe of errorObservers) observe(this);
+  }
+
+  /** The logger of Nest 10 prints only this text. */
+  override toString(): string {
+    return `${this.name}: ${this.fullMessage ?? this.message}`;
+  }
+
+  /** @internal */
+  protected setClientMessage(message: string): void {
+    // Node 20 writes the message into the stack only when that is first read.
+    const { stack } = this;
+    Object.assign(this, { message, stack });
+  }
+
+  static {
+    // A stand-in must also be an HttpException of Nest, so it can't extend the class of its original.
+    Object.defineProperty(this, Symbol.hasInstance, {
+      configurable: true,
+      value(this: unknown, value: unknown): boolean {
+        return Function.prototype[Symbol.hasInstance].call(this, originalOf(value));
+      },
+    });
+  }
+}
+
+/** Exception filters get a stand-in for a lock error, which has the original in this property. */
+export const ORIGINAL_ERROR = Symbol('nestjs-fenced-lock: original error');
+
+/** Returns the original of a stand-in, and all other values unchanged. */
+export function originalOf<T>(value: T): T {
+  return value instanceof Error && ORIGINAL_ERROR in value ? (value[ORIGINAL_ERROR] as T) : value;
+}

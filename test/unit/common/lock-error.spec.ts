@@ -1,0 +1,57 @@
+import { describe, expect, it } from '@jest/globals';
+import { inspect } from 'node:util';
+import {
+  FencedTransactionError,
+  LockBusyError,
+  LockDoneError,
+  LockFieldError,
+  LockLostError,
+  LockOptionsError,
+  LockReentryError,
+  LockShutdownError,
+  LockTicketError,
+  LockUnavailableError,
+  renewalError,
+  StaleTokenError,
+  type LockError,
+} from '../../../lib/common/errors.js';
+import { messageOf } from '../../../lib/common/redact.js';
+
+const KEY = 'payout:ada';
+const TOKEN = 1_798_509_600_004_000;
+const holder = { pod: 'internal-host', pid: 4711, since: new Date(0) };
+const causes = [{ node: '10.0.0.7:6379', reason: 'no answer' }];
+const SECRETS = /payout|ada\b|internal-host|4711|10\.0\.0\.7|17985/;
+
+describe.each<[string, () => LockError]>([
+  ['a busy key', () => new LockBusyError(KEY, 1000, 0, { holder })],
+  ['a busy key with other advice', () => new LockBusyError(KEY, 1000, 0, { holder }).replaceAdvice('Wait.')],
+  ['completed work', () => new LockDoneError(KEY, 'invoice of ada')],
+  ['an outage', () => new LockUnavailableError(KEY, causes)],
+  ['an outage that a store describes itself', () => new LockUnavailableError(KEY, causes, `${KEY} is gone.`)],
+  ['a failed renewal', () => renewalError(KEY, new LockUnavailableError(KEY, causes), 100)],
+  ['a shutdown', () => new LockShutdownError(KEY)],
+  ['a lost lock', () => new LockLostError({ key: KEY, fencingToken: TOKEN }, 'taken', 1, true, holder.pod)],
+  ['a second call for the same key', () => new LockReentryError(KEY)],
+  ['a stale token', () => new StaleTokenError(KEY, TOKEN)],
+  ['an ended transaction', () => new FencedTransactionError([KEY], TOKEN, 'ended')],
+  ['a used ticket', () => new LockTicketError('used', `Lock "${KEY}" was resumed.`)],
+  ['a missing field', () => new LockFieldError('id', 'is missing', `${KEY}:{0.id} has no value.`)],
+  ['an invalid key', () => new LockOptionsError('lock key', KEY, 'it is too long.')],
+  ['an invalid name of work', () => new LockOptionsError('once', KEY, 'it is too long.')],
+])('The error for %s', (_, create) => {
+  it('has a message without keys, holders, tokens and servers', () => {
+    expect(create().message).not.toMatch(SECRETS);
+  });
+
+  it('tells loggers all of it', () => {
+    const error = create();
+    const heading = `${error.name}: ${error.fullMessage}`;
+    expect(error.fullMessage).toContain(KEY);
+    expect(error.stack).toContain(`${heading}\n    at `);
+    expect(inspect(error)).toContain(error.fullMessage);
+    expect(String(error)).toBe(heading);
+    expect(messageOf(error)).toBe(error.fullMessage);
+    expect(Object.keys(error)).not.toContain('fullMessage');
+  });
+});
