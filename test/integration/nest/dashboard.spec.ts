@@ -12,6 +12,7 @@ import {
 } from '@nestjs/common';
 import { ExpressAdapter } from '@nestjs/platform-express';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
+import { DocumentBuilder, SwaggerModule } from '@nestjs/swagger';
 import { Test } from '@nestjs/testing';
 import { Script } from 'node:vm';
 import { map, type Observable } from 'rxjs';
@@ -191,6 +192,10 @@ describe.each([
     expect((await release({ key: 'x'.repeat(513) })).status).toBe(400);
     expect((await release({ key: 'x'.repeat(5000) })).status).toBe(413);
     expect((await release(['a'])).status).toBe(400);
+  });
+
+  it('has no route in the Swagger document', () => {
+    expect(SwaggerModule.createDocument(app, new DocumentBuilder().build()).paths).toEqual({});
   });
 
   it('responds with 503, without internal data, while the store is unavailable', async () => {
