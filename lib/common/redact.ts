@@ -2,6 +2,8 @@ import { LockError } from './lock-error.js';
 import { toPrintable } from './printable.js';
 
 const LONGEST_SHOWN = 80;
+/** A long error keeps this many characters at each end, so that its stack still shows where it was thrown. */
+const KEPT_OF_ERROR = 2000;
 const SERVER_URL = /\b(?!file:|webpack:)[a-z][a-z\d+]{0,19}:\/\/\S+/gi;
 const WEB_URL = /\b(?:http|ws)s?:\/\/[^\s"<\\]+/gi;
 const END_OF_JSON_STRING = /^"[,}\]](?![^"]*@)/;
@@ -53,8 +55,24 @@ export function messageOf(error: unknown): string {
 /** Describes an error of the application with its stack. It keeps more text than `messageOf`, such as paths. */
 export function stackOf(error: unknown): string {
   const stack = isError(error) || lacksText(error) ? findError(error)?.stack : undefined;
-  const text = typeof stack === 'string' && stack !== '' ? stack : describeThrown(error);
-  return withoutPasswords(text, withoutJson).replace(WEB_URL, withoutTokens);
+  return toLogText(typeof stack === 'string' && stack !== '' ? stack : describeThrown(error));
+}
+
+/** Describes an error that can come from the application, without its stack. Never throws. */
+export function summaryOf(error: unknown): string {
+  // A key such as `password:42` is no secret, and can be the only trace of lost work.
+  if (error instanceof LockError) return messageOf(error);
+  try {
+    return redact(toLogText(describeThrown(error)));
+  } catch {
+    return 'an error without a text';
+  }
+}
+
+/** Each error of the application passes this function. It cuts last, because a part of a secret is not recognized. */
+function toLogText(text: string): string {
+  const safe = withoutPasswords(text, withoutJson).replace(WEB_URL, withoutTokens);
+  return safe.length > 2 * KEPT_OF_ERROR ? `${safe.slice(0, KEPT_OF_ERROR)} … ${safe.slice(-KEPT_OF_ERROR)}` : safe;
 }
 
 /** Drops the JSON after a URL, and the path of a web address, which can contain a key. */

@@ -1,4 +1,4 @@
-import { messageOf } from '../common/redact.js';
+import { summaryOf } from '../common/redact.js';
 import { LockBusyError, LockError } from '../common/errors.js';
 import { parallelOption } from '../common/lock-key.js';
 import type { Clock } from '../common/runtime.js';
@@ -47,16 +47,7 @@ export class CallSpans implements CallTracer {
     span.setAttribute('lock.outcome', outcome);
     if (error instanceof LockBusyError) return;
     // The full message of a lock error contains its key.
-    const message = error instanceof LockError ? error.code : describeError(error);
+    const message = error instanceof LockError ? error.code : summaryOf(error);
     span.setStatus({ code: this.otel.SpanStatusCode.ERROR, message });
-  }
-}
-
-/** Never throws, because the caller must get what its work has thrown. */
-function describeError(error: unknown): string {
-  try {
-    return messageOf(error instanceof Error ? String(error) : error);
-  } catch {
-    return 'an error without a text';
   }
 }

@@ -1,5 +1,5 @@
 import { formatTime } from '../../common/errors.js';
-import { messageOf, quote } from '../../common/redact.js';
+import { summaryOf, quote } from '../../common/redact.js';
 import { DATE_SCHEDULE, type Job, type JobSchedule } from '../job.js';
 import { HANGING_ADVICE } from '../hanging-advice.js';
 
@@ -10,7 +10,7 @@ export function describeCompletion(name: string, time: number): string {
 }
 
 export function describeBrokenRetryRule(name: string, error: unknown): string {
-  return `The function \`retryErrors\` of ${name} has failed, so the run is not repeated. Correct it, so that it returns true or false for each error. Its own error: ${messageOf(error)}`;
+  return `The function \`retryErrors\` of ${name} has failed, so the run is not repeated. Correct it, so that it returns true or false for each error. Its own error: ${summaryOf(error)}`;
 }
 
 export function describeHandover(name: string, time: number): string {

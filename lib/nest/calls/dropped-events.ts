@@ -1,5 +1,5 @@
 import { LockBusyError, LockError } from '../../common/errors.js';
-import { messageOf } from '../../common/redact.js';
+import { summaryOf } from '../../common/redact.js';
 import { logger } from '../call-logger.js';
 
 const IF_UNSETTLED =
@@ -16,7 +16,7 @@ export class DroppedEvents {
   report(handler: string, error: unknown): void {
     const count = (this.#counts.get(handler) ?? 0) + 1;
     this.#counts.set(handler, count);
-    logger.error(`Dropped an event for ${handler} (${count} so far). ${messageOf(error)}`);
+    logger.error(`Dropped an event for ${handler} (${count} so far). ${summaryOf(error)}`);
   }
 
   /** For an unknown transport, where the message may stop its consumer. Without an error, it was skipped. */
@@ -25,7 +25,7 @@ export class DroppedEvents {
       this.#log(`${handler} ${kind}`, `A message for ${handler} was not handled. ${reason}`, IF_UNSETTLED);
     if (error === undefined) log('taken', 'The call was skipped, because its work is done or its key is busy.');
     else if (error instanceof LockBusyError) log('taken', error.situation);
-    else log(error instanceof LockError ? error.code : 'other', messageOf(error));
+    else log(error instanceof LockError ? error.code : 'other', summaryOf(error));
   }
 
   #log(kind: string, event: string, advice: string): void {

@@ -2,7 +2,7 @@ import { AsyncResource } from 'node:async_hooks';
 import { Subscription, type Observable, type Subscriber, type Unsubscribable } from 'rxjs';
 import { formatDuration } from '../../common/format-duration.js';
 import { waitAtMost } from '../../common/promises.js';
-import { messageOf } from '../../common/redact.js';
+import { summaryOf } from '../../common/redact.js';
 import { systemRuntime, type Runtime } from '../../common/runtime.js';
 import { HeldLock } from '../../locks/holding/held-lock.js';
 import type { Lock } from '../../locks/lock.js';
@@ -200,7 +200,7 @@ export class ObservableWork implements Unsubscribable {
     try {
       this.#source.unsubscribe();
     } catch (error) {
-      logger.error(`A teardown of the Observable of ${this.call.instanceName} has failed. ${messageOf(error)}`);
+      logger.error(`A teardown of the Observable of ${this.call.instanceName} has failed. ${summaryOf(error)}`);
     }
   }
 
@@ -224,7 +224,7 @@ export class ObservableWork implements Unsubscribable {
 
   #logError(error: unknown): void {
     if (this.#state !== 'abandoned' && ABORT_ERRORS.has((error as Error | undefined)?.name)) return;
-    logger.error(`${this.call.instanceName} has failed after its caller had unsubscribed. ${messageOf(error)}`);
+    logger.error(`${this.call.instanceName} has failed after its caller had unsubscribed. ${summaryOf(error)}`);
   }
 
   #warnOfLongWait(): void {

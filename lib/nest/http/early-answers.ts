@@ -1,5 +1,5 @@
 import { OncePerMethod } from '../../common/once-per-method.js';
-import { messageOf } from '../../common/redact.js';
+import { summaryOf } from '../../common/redact.js';
 import { isServerSentEvents } from '../internals/handler-metadata.js';
 import type { LockedMethod } from '../locked-method.js';
 import type { HttpResponse } from './http-response.js';
@@ -24,7 +24,7 @@ export function reportDroppedCall(call: RouteCall, response: HttpResponse, error
   const state = response.clientState;
   if (state === 'accepting' || state === 'accepted') {
     logger.error(
-      `A call of ${call.instanceName} did not run, although its request was answered with ${response.sentStatus}. ${messageOf(error)}`,
+      `A call of ${call.instanceName} did not run, although its request was answered with ${response.sentStatus}. ${summaryOf(error)}`,
     );
   } else if (response.hasStarted) {
     // A middleware such as `compression` ends the answer a moment later.

@@ -1,6 +1,7 @@
 import type { HttpAdapterHost, ModulesContainer } from '@nestjs/core';
 import type { Server, ServerResponse } from 'node:http';
 import { pause, waitAtMost } from '../../common/promises.js';
+import { stackOf } from '../../common/redact.js';
 import { systemRuntime } from '../../common/runtime.js';
 import { currentTick } from '../../jobs/job.js';
 import { findScope } from '../../locks/holding/lock-scope.js';
@@ -127,7 +128,7 @@ export class ApplicationShutdown implements LockedWork {
     let settle!: (step: Promise<void>) => void;
     // The promise must exist first, because a leader that steps down can close the application again.
     this.begun = new Promise((resolve) => (settle = resolve));
-    settle(this.stopWork().catch((error: unknown) => logger.error(error)));
+    settle(this.stopWork().catch((error: unknown) => logger.error(stackOf(error))));
     return this.begun;
   }
 

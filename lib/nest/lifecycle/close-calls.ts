@@ -1,3 +1,4 @@
+import { stackOf } from '../../common/redact.js';
 import { systemRuntime } from '../../common/runtime.js';
 import { createLogger } from '../logger.js';
 import { DEFAULT_TIMEOUT_MS, type ApplicationShutdown } from './application-shutdown.js';
@@ -84,5 +85,5 @@ function endsProcess(signal: string | undefined): boolean {
 
 /** A step of the shutdown that fails must not keep the hooks of the application from running. */
 function logFailure(step: Promise<void>): Promise<void> {
-  return step.catch((error: unknown) => logger.error(error));
+  return step.catch((error: unknown) => logger.error(stackOf(error)));
 }

@@ -1,5 +1,6 @@
 import { LockOptionsError } from '../../common/errors.js';
 import { formatDuration } from '../../common/format-duration.js';
+import { stackOf } from '../../common/redact.js';
 import { startPause, systemRuntime } from '../../common/runtime.js';
 import type { LeaderCallbacks, LeaderElectionOptions } from '../../locks/leader-election.js';
 import type { LockManager } from '../../manager/lock-manager.js';
@@ -60,7 +61,7 @@ export class LeaderElections {
         'So a leader can run before the application is ready. Move slow work into onModuleInit. ' +
         'If a hook waits for a leadership, start that election in the hook with `locks.elect()`.',
     );
-    this.start().catch((error: unknown) => logger.error(error));
+    this.start().catch((error: unknown) => logger.error(stackOf(error)));
   }
 }
 

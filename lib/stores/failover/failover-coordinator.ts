@@ -3,7 +3,7 @@ import type { LockUnavailableError } from '../../common/errors.js';
 import { causedBy, FailureError, STORE_CLOSED } from '../../common/failure.js';
 import { formatDuration } from '../../common/format-duration.js';
 import { waitAtMost } from '../../common/promises.js';
-import { fullMessageOf, messageOf, quote } from '../../common/redact.js';
+import { fullMessageOf, messageOf, quote, summaryOf } from '../../common/redact.js';
 import type { Runtime } from '../../common/runtime.js';
 import { TOKENS_PER_MS } from '../../common/token-time.js';
 import type { FailoverRecord, FallbackStore, InstanceReport, SilentInstance } from '../fallback-store.js';
@@ -343,7 +343,7 @@ export class FailoverCoordinator {
     for (const observer of this.#observers) observer(change);
     // Rethrown, an error would look as if PostgreSQL did not respond. An asynchronous function can throw later.
     const call = async (): Promise<unknown> => settings.onStateChange(change) as unknown;
-    call().catch((error: unknown) => log(`onStateChange threw: ${messageOf(error)}`));
+    call().catch((error: unknown) => log(`onStateChange threw: ${summaryOf(error)}`));
   }
 
   #recordFailure(reason: string): void {

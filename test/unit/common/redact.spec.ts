@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockBusyError } from '../../../lib/common/errors.js';
-import { describeParameter, messageOf, stackOf } from '../../../lib/common/redact.js';
+import { describeParameter, messageOf, stackOf, summaryOf } from '../../../lib/common/redact.js';
 import { describeStalledHolder, type StalledHolder } from '../../../lib/locks/acquiring/stalled-holders.js';
 
 describe.each(['9b', '202e', '2028'])('A key with the character U+%s', (code) => {
@@ -133,6 +133,26 @@ it('A stack has only the host of a URL that a long text follows without a space'
 
 it('A stack hides a segment of 20 MB', () => {
   expect(stackOf(`no https://a.test/${'a'.repeat(20_000_000)}`)).toBe('no https://a.test/…');
+});
+
+describe.each([stackOf, summaryOf])('An error of the application in %p', (show) => {
+  it.each(['psql password=tulip4711', '{"token": "tulip4711"}', 'no redis://app:tulip4711@cache'])(
+    'loses the secret in %s',
+    (message) => {
+      expect(show(new Error(message))).not.toContain('tulip');
+      expect(show(message)).not.toContain('tulip');
+    },
+  );
+
+  it('keeps only both ends of a long text, and no part of a secret at the cut', () => {
+    const text = show(`first ${'x '.repeat(987)}redis://app:tulip4711@cache ${'y '.repeat(50_000)}last`);
+    expect(text).toMatch(/^first .{3900,4000} last$/);
+    expect(text).not.toContain('tul');
+  });
+});
+
+it('The summary of a lock error keeps a key that looks like a label', () => {
+  expect(summaryOf(new LockBusyError('password:42', undefined, 0))).toContain('"password:42"');
 });
 
 it('Only a stack keeps the path of a URL with a query', () => {

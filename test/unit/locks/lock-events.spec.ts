@@ -57,14 +57,17 @@ describe('LockEventEmitter', () => {
     const { events, log } = hub();
     let heard = 0;
     events.on('nodeUp', () => {
-      throw new Error('broken');
+      throw new Error('broken password=tulip4711');
     });
     events.on('nodeUp', (async () => Promise.reject(new Error('later'))) as () => void);
     events.on('nodeUp', () => heard++);
     events.emit('nodeUp', () => UP);
     await new Promise(setImmediate);
     expect(heard).toBe(1);
-    expect(log).toEqual(['A listener to nodeUp threw: Error: broken', 'A listener to nodeUp threw: Error: later']);
+    expect(log).toEqual([
+      'A listener to nodeUp threw: Error: broken password=…',
+      'A listener to nodeUp threw: Error: later',
+    ]);
   });
 
   it('rejects unknown event names and listeners that are not functions', () => {

@@ -407,7 +407,7 @@ describe('FailoverCoordinator and its FailoverLease', () => {
         await setup.changeTo('REDIS');
         expect(setup.lease.mayGrantOnRedis(TTL_MS)).toBe(true);
         expect(setup.log.filter((line) => !line.includes(PHRASES.failoverState))).toEqual(
-          Array(2).fill(expect.stringContaining('onStateChange threw: no pager')),
+          Array(2).fill(expect.stringContaining('onStateChange threw: Error: no pager')),
         );
       },
     );
