@@ -104,8 +104,8 @@ async function startApplication(providers: Type[], locks: ReturnType<typeof Dist
   const app = await Test.createTestingModule({ imports, providers }).compile();
   const errors: string[] = [];
   // The emitter logs the message of an error, and then its stack.
-  const note = (line: unknown, stack?: string): void =>
-    void errors.push(stack?.includes('\n    at ') ? stack : String(line));
+  const note = (line: unknown, stack?: unknown): void =>
+    void errors.push(String(stack).includes('\n    at ') ? String(stack) : String(line));
   app.useLogger({ log() {}, warn() {}, error: note });
   await app.init();
   const emitter = app.get(EventEmitter2);

@@ -5,7 +5,7 @@ import { managerProperty } from '../../../lib/nest/decorators/inject-lock-manage
 import { manualLocks } from '../../support/locks/manual-locks.js';
 
 const done = () => 'done';
-const messageOf = (error: Error) => error.message;
+const messageOf = (error: Error) => String(error);
 
 function withManager<T extends object>(instance: T): T {
   return Object.assign(instance, { [managerProperty(undefined)]: manualLocks().locks });
