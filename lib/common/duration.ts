@@ -23,6 +23,8 @@ const NUMBER = /^\s*(?:\d+(?:\.\d+)?|\.\d+)\s*$/;
 const WITH_UNIT = /^\s*(?:\d+(?:\.\d+)?|\.\d+)\s*[a-z]+\s*$/i;
 /** It means months in other libraries, but `ms` reads minutes. */
 const CAPITAL_M = /^\s*(?:\d+(?:\.\d+)?|\.\d+)\s*M\s*$/;
+/** Many languages write 30000 as 30.000, and no timer measures microseconds. */
+const GROUPED_MS = /^\s*[1-9]\d{0,2}\.\d{3}\s*(?:ms|msecs?|milliseconds?)\s*$/i;
 
 /** Durations are read for each lock, and most applications have only a few different ones. */
 const parsedTexts = new Map<string, number>();
@@ -69,7 +71,7 @@ export function collectDurationWarnings<T>(read: () => T): [result: T, warnings:
 function parse(value: unknown): number {
   // `ms` would read a bare '30' as milliseconds, where the number 30 means seconds.
   if (typeof value !== 'string' || value.length > LONGEST_TEXT || !WITH_UNIT.test(value)) return Number.NaN;
-  if (CAPITAL_M.test(value)) return Number.NaN;
+  if (CAPITAL_M.test(value) || GROUPED_MS.test(value)) return Number.NaN;
   const exact = ms(value.trim() as ms.StringValue) ?? Number.NaN;
   if (parsedTexts.size < MOST_PARSED_TEXTS) parsedTexts.set(value, exact);
   return exact;
@@ -80,6 +82,10 @@ function howToWrite(value: unknown): string {
   if (CAPITAL_M.test(value)) {
     const amount = Number.parseFloat(value);
     return `'M' can mean minutes or months. Write '${amount}m' for minutes, or '${amount * 30}d' for months.`;
+  }
+  if (GROUPED_MS.test(value)) {
+    const [thousands, whole] = [value.replace(/\D/g, ''), Math.ceil(Number.parseFloat(value))];
+    return `the point can separate thousands or decimals. Write '${thousands}ms' or '${whole}ms'.`;
   }
   if (!NUMBER.test(value)) return `${HOW}.`;
   const number = value.trim();

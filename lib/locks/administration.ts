@@ -20,6 +20,11 @@ export async function releaseByForce(
 ): Promise<boolean> {
   const store = context.capabilities.require('forceRelease');
   const [checkedKey] = toKeys(key);
+  // A store could take such a value for no owner, and release any holder.
+  if (owner !== undefined && (typeof owner !== 'string' || owner === '')) {
+    const remedy = 'give the `owner` that inspect() or list() has returned, or leave it out to release any holder.';
+    throw new LockOptionsError('owner', owner, remedy);
+  }
   const holder = owner ?? (await store.inspect?.(checkedKey))?.owner;
   if (holder !== undefined) await context.forcedReleases.record(holder, requestedBy);
   const isReleased = await store.forceRelease(checkedKey, owner);

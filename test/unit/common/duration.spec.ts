@@ -21,6 +21,12 @@ describe('toMs', () => {
     expect(toMs('ttl', value)).toBe(ms);
   });
 
+  it('refuses milliseconds with a point that may separate thousands', () => {
+    expect(() => toMs('ttl', '30.000ms')).toThrow("Write '30000ms' or '30ms'");
+    expect(() => toMs('ttl', '1.500 milliseconds')).toThrow("Write '1500ms' or '2ms'");
+    expect(['0.500ms', '30.5ms', '1234.567ms', '1.234s'].map((text) => toMs('ttl', text))).toEqual([1, 31, 1235, 1234]);
+  });
+
   it('rounds up to whole ms, so that a positive duration never becomes 0', () => {
     expect(toMs('wait', 0.0001)).toBe(1);
     expect(toMs('wait', '0.2ms')).toBe(1);
