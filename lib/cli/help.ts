@@ -65,7 +65,7 @@ Lock store, as in forRoot():
     commands: ['jobs'],
     text: `Options of jobs:
   --check                exit with ${EXIT.needsAction} if this job needs a person, or is not found. Without a name,
-                         it checks all jobs, and passes if it finds none, as in a wrong namespace.
+                         it checks all jobs, and fails if it finds none.
   --retry                ask an instance to repeat the failed, lost or missed run of this job.
   --at <time>            with --retry: run this scheduled time instead, also if it is done or was
                          in a pause. Give it with its zone, such as 2027-01-01T03:00Z.
@@ -126,7 +126,7 @@ Exit codes:`,
   {
     commands: ['inspect', 'release', 'jobs', 'status'],
     text: `  ${EXIT.notFound}    inspect, release: the key is not locked; jobs: there is no such job or run
-       jobs --check: a job needs a person
+       jobs --check: a job needs a person, or there is no job
        status: locks can be taken, but not all servers are up`,
   },
   {

@@ -35,6 +35,13 @@ it('The check of one job reads only its history, even if the others have failed,
   });
 });
 
+it('A check that finds no job fails, unlike the list', async () => {
+  const store = new ArchivingStore();
+  expect(await command(store, '--check')).toMatchObject({ code: 1, output: expect.stringContaining('--namespace') });
+  expect(await command(store, '--check', '--json')).toMatchObject({ code: 1, output: '' });
+  expect((await command(store)).code).toBe(0);
+});
+
 it('The check tells two jobs with the same method apart', async () => {
   const store = new ArchivingStore();
   await world.start([job('Sync.run', 'north', () => undefined), job('Sync.run', 'south', fail)], { store });
