@@ -242,6 +242,7 @@ export class ReaderLocks implements SharedLocks, Readers {
     try {
       const [row] = await this.locks.query(key, RELEASE_SHARED, { id: lock, waiters, is_last: isLast });
       if (row?.['released'] !== 't') throw new Error('the session no longer had a lock that it was to release');
+      await this.locks.notifyWaiters(session, lock, row);
     } catch (error) {
       session.abort(error as Error); // whether the server still has the lock is unknown
       throw this.locks.connection.toUnavailable(key, error);

@@ -56,7 +56,7 @@ describe('docs/postgres.md', () => {
     await checkAppModule(snippets, openOther, afterwards);
   });
 
-  it('warns of two roles with their own tables, and shows how they share one set', async () => {
+  it('refuses a second role, warns if it has its own tables, and shows how both share one set', async () => {
     const server = await PostgresServer.start();
     afterwards(() => server.stop());
     const admin = new pg.Client(server.url);
@@ -75,6 +75,8 @@ describe('docs/postgres.md', () => {
     for (const role of ['api', 'worker'])
       await admin.query(`create role ${role} login; create schema authorization ${role}`);
     expect(await runAs('api', ['a'])).toEqual({ handled: ['a'], warnings: [] });
+    await expect(runAs('worker', ['a'])).rejects.toThrow(/in the schema api.*search_path/);
+    await admin.query(`set role worker; ${schemaSql()} reset role`);
     await runAs('worker', ['b']);
     // The server publishes the statistics of a session a moment after its end.
     await eventually(async () =>
@@ -82,6 +84,7 @@ describe('docs/postgres.md', () => {
     );
 
     await admin.query(/```sql\n(grant usage on schema api[^`]+)/.exec(text)![1]!);
+    await admin.query(/```sql\n(insert into api[^`]+)/.exec(text)![1]!);
     expect(await runAs('worker', ['a', 'b', 'c'])).toEqual({ handled: ['c'], warnings: [] });
     expect(await runAs('api', ['a', 'b', 'c'])).toEqual({ handled: [], warnings: [] });
   });

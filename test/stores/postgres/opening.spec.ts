@@ -78,7 +78,7 @@ describe('connectPostgres', () => {
     const admin = new Client(url);
     await admin.connect();
     lab.onEnd(() => admin.end());
-    await admin.query(`${createSchema}; set search_path = tenant; ${schemaSql()}`);
+    await admin.query(`${schemaSql()} ${createSchema}; set search_path = tenant; ${schemaSql()}`);
     const warningsOfStart = async (): Promise<string[]> => {
       const warnings: string[] = [];
       await (await lab.open({}, url, warnings)).close();
@@ -88,7 +88,7 @@ describe('connectPostgres', () => {
     const other = await lab.open({}, `${url}?options=-csearch_path%3Dtenant`);
     await other.acquire('k', 'o', TTL_MS);
     await other.close();
-    await eventually(async () => expect((await warningsOfStart()).join()).toContain('schemas tenant, public'));
+    await eventually(async () => expect((await warningsOfStart()).join()).toContain('schemas public, tenant'));
   });
 
   it('warns of the tables of another role that is connected, before its first lock', async () => {
@@ -99,9 +99,26 @@ describe('connectPostgres', () => {
     lab.onEnd(() => admin.end());
     await admin.query('create role worker login; create schema authorization worker');
     await lab.open({}, url.replace('postgres@', 'worker@'));
+    await admin.query(schemaSql());
     const warnings: string[] = [];
     await lab.open({}, url, warnings);
     expect(warnings).toEqual([expect.stringContaining('schemas worker, public')]);
+  });
+
+  it('lets only one of two roles with their own schemas create the tables, also if both start at once', async () => {
+    const url = await database('roles');
+    const { Client } = (await import('pg')).default;
+    const admin = new Client(url);
+    await admin.connect();
+    lab.onEnd(() => admin.end());
+    const roles = ['Api', 'mailer'];
+    for (const role of roles) await admin.query(`create role "${role}" login; create schema authorization "${role}"`);
+    const urls = roles.map((role) => url.replace('postgres@', `${role}@`));
+    const starts = await Promise.allSettled(urls.map((each) => lab.open({}, each)));
+    expect(starts.flatMap((start) => (start.status === 'rejected' ? [String(start.reason)] : []))).toEqual([
+      expect.stringMatching(/^LockOptionsError.*another role has the tables/),
+    ]);
+    expect((await admin.query("select from pg_class where relname = 'distributed_lock_fence'")).rowCount).toBe(1);
   });
 
   it('works with a role without CREATE after the migration, and asks for the migration before', async () => {

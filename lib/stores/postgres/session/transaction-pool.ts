@@ -2,7 +2,7 @@ import { FailureError } from '../../../common/failure.js';
 import type { AdvisoryId } from '../sql/schema.js';
 import type { Row } from './pg-client.js';
 import { LAST_REPLICATED_COMMIT, requirePrimary } from './primary-checks.js';
-import { limitLockWaits } from './session-setup.js';
+import { allowLongTransactions, limitLockWaits } from './session-setup.js';
 import type { Session } from './session.js';
 import type { ParameterTypes, SessionStatement, Statement, Values } from './statement.js';
 
@@ -40,7 +40,8 @@ select pg_backend_pid() as pid`,
 }
 
 function setLimits({ idleMs, timeoutMs }: Limits): string {
-  return `set local idle_in_transaction_session_timeout = ${idleMs}; ${limitLockWaits(timeoutMs, 'transaction')}`;
+  const idleLimit = `set local idle_in_transaction_session_timeout = ${idleMs}`;
+  return `${allowLongTransactions('transaction')}; ${idleLimit}; ${limitLockWaits(timeoutMs, 'transaction')}`;
 }
 
 const COMMIT: SessionStatement = { scope: 'session', label: 'commit', text: 'commit' };

@@ -43,10 +43,16 @@ export const keptMsOf = (names: SqlNames, id: string): string =>
   `(select ${KEPT_MS} from ${names.fences} as fence where fence.id = ${id})`;
 
 /**
- * Notifies other sessions that wait for a key, after its release. The order matters: a waiter first takes the shared
- * lock that shows it, and then tries to acquire the key. So either the release sees the waiter, or the waiter gets the
- * key. A notification costs a write to disk, so it is sent only if another session waits.
+ * Whether other sessions wait for a key, after its release. The order matters: a waiter first takes the shared lock
+ * that shows it, and then tries to acquire the key. So either the release sees the waiter, or the waiter gets the key.
+ */
+export const hasWaiters = (isFree: string, waiters = 'waiters'): string =>
+  `${isFree} and not pg_try_advisory_xact_lock(${waiters})`;
+
+/**
+ * Notifies other sessions that wait for a key. That costs a write to disk, so it is sent only if there are any. A server
+ * commits one notification at a time, so the statement can get a lock timeout after it has changed advisory locks.
  */
 export const notifyWaiters = (names: SqlNames, isFree: string, id = 'id', waiters = 'waiters'): string => `
-  case when ${isFree} and not pg_try_advisory_xact_lock(${waiters})
+  case when ${hasWaiters(isFree, waiters)}
     then pg_notify('${names.releases}', ${id}::text) end as notified`;

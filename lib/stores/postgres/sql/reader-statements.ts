@@ -1,5 +1,5 @@
 import { after, batched } from '../session/statement.js';
-import { advisoryLocks, CLOCK_US, KEPT_MS, notifyWaiters } from './expressions.js';
+import { advisoryLocks, CLOCK_US, hasWaiters, KEPT_MS } from './expressions.js';
 import { forEachId } from './lock-statements.js';
 
 /** The number of the advisory lock with which a session shows that it waits for the readers of the key `id`. */
@@ -41,17 +41,20 @@ from checked cross join generate_series(1, readers) where ${after('checked')}`,
 /** Like `UNDO_ACQUIRE`, for one reader. */
 export const UNDO_ACQUIRE_SHARED = forEachId('lock_undo_shared', 'pg_advisory_unlock_shared(id)', { repeatsKey: true });
 
-/** Like `RELEASE`, for a reader. `is_last`: whether this session has no other reader of the key. */
+/**
+ * Releases the lock of a reader. `is_last`: whether this session has no other reader of the key. It notifies nobody,
+ * because after any failure the session must end: a repetition could release the lock of another reader.
+ */
 export const RELEASE_SHARED = batched({
   name: 'lock_release_shared',
   lockTable: 'frees',
   parameters: { id: 'bigint', waiters: 'bigint', is_last: 'boolean' },
   key: 'id',
   repeatsKey: true,
-  text: (requested, names) => `
+  text: (requested) => `
 with ${requested},
 release as materialized (select *, pg_advisory_unlock_shared(id) as released from requested)
-select place, released, ${notifyWaiters(names, 'released and is_last')}
+select place, released, ${hasWaiters('released and is_last')} as has_waiters
 from release`,
 });
 
