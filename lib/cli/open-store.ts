@@ -76,6 +76,8 @@ export function readStoreAddress(
     throw new UsageError('--fallback requires both Redis nodes and DATABASE_URL');
   }
   if (urls.length === 0 && !database) {
+    const empty = ['REDIS_NODES', 'REDIS_URL', 'DATABASE_URL'].find((name) => env[name] !== undefined);
+    if (empty) throw new UsageError(`${empty} is empty; set it, or give --node ${DEFAULT_REDIS_URL} for a local Redis`);
     return { nodes: [DEFAULT_REDIS_URL], database: undefined, isDefault: true, variables: [] };
   }
   const usesDatabase = fallback || urls.length === 0;

@@ -3,8 +3,9 @@ import { checkServerIdentity, type PeerCertificate } from 'node:tls';
 import { toMs } from '../common/duration.js';
 import { toIoredisOptions } from '../stores/redis/ioredis-options.js';
 import { connectCluster } from '../stores/redis/node/connection.js';
+import { findTlsRequest } from '../stores/support/tls-request.js';
 import type { RedisNodeEntry, RedisNodeOptions } from '../stores/redis/redis-client.js';
-import type { CliArguments } from './usage.js';
+import { UsageError, type CliArguments } from './usage.js';
 
 const REDIS_PORT = 6379;
 const SENTINEL_PORT = 26_379;
@@ -25,6 +26,8 @@ export async function toRedisNodes(
   }));
   const { username, password, protocol, pathname } = parsed[0]!;
   const usesTls = protocol === 'rediss:';
+  if (findTlsRequest(urls[0]) === undefined && urls.some((url) => findTlsRequest(url) !== undefined))
+    throw new UsageError('only the first URL decides about TLS; begin it with rediss:// too');
   const { url: _url, ...parameters } = toIoredisOptions({ url: urls[0] }, (problem) => log(`The first URL ${problem}`));
   const login: RedisNodeOptions = {
     ...parameters,

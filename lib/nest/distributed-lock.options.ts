@@ -10,6 +10,7 @@ import {
 import type { FallbackStore } from '../stores/fallback-store.js';
 import { isStoreSource, type LockStore, type StoreSource } from '../stores/lock-store.js';
 import { MemoryStore } from '../stores/memory.store.js';
+import { missingAddress } from '../stores/support/server-url.js';
 import { checkNodes, checkReplicas } from '../stores/redis/connect-redis.js';
 import type { RedisNodeEntry } from '../stores/redis/redis-client.js';
 
@@ -172,6 +173,8 @@ export function toSettings(options: DistributedLockModuleOptions | undefined): L
     checkStore(store);
     if (namespace !== undefined) checkNamespaceSupport(store, namespace);
   } else {
+    const unset = ['nodes', 'store'].find((name) => name in options);
+    if (unset !== undefined && options.nodes === undefined) throw missingAddress(unset, undefined);
     checkNodes(nodes);
   }
   return {

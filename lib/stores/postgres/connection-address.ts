@@ -1,6 +1,13 @@
 import { LockOptionsError, refuseUrls } from '../../common/errors.js';
 import { isAddress } from '../../common/redact.js';
-import { parseServerUrl, urlText, withoutComment, type UrlFormat } from '../support/server-url.js';
+import {
+  isBlank,
+  missingAddress,
+  parseServerUrl,
+  urlText,
+  withoutComment,
+  type UrlFormat,
+} from '../support/server-url.js';
 import { refuseIgnoredAddress } from './ignored-options.js';
 
 /** The most common connection options of `pg`. All other options of its `ClientConfig` are accepted as well. */
@@ -22,6 +29,9 @@ const FORMAT: UrlFormat = {
   repairsPercent: (credentials) => / |%(?![\da-f]{2})/i.test(credentials),
 };
 
+const URL_WITHOUT_HOST = /^postgres(?:ql)?:\/\/(?:[^/?#]*@)?(?:[/?#]|$)/;
+/** As Prisma and TypeORM, JDBC, and the drivers for Go call it. */
+const SCHEMA_OPTIONS = ['schema', 'currentSchema', 'search_path'];
 const BOOLEAN_OPTIONS = ['keepAlive', 'enableChannelBinding', 'binary'];
 const TEXT_OPTIONS = ['user', 'password', 'database', 'application_name', 'fallback_application_name'];
 
@@ -29,7 +39,43 @@ const TEXT_OPTIONS = ['user', 'password', 'database', 'application_name', 'fallb
 export function parseConnection(connection: unknown): PostgresConnectionOptions {
   const options = toOptionsOfPg(connection);
   refuseIgnoredAddress({ ...options });
+  refuseBlankAddress({ ...options });
   return withTypesOfPg(options);
+}
+
+/**
+ * `pg` ignores the schema with which ORMs separate environments. These would then skip each other's work.
+ * @throws LockOptionsError
+ */
+export function refuseIgnoredSchema(connection: PostgresConnectionOptions): void {
+  const given = { ...connection, ...Object.fromEntries(parametersOf(connection.connectionString)) };
+  for (const name of SCHEMA_OPTIONS) {
+    const schema: unknown = Reflect.get(given, name);
+    if (!schema || schema === 'public') continue;
+    const remedy =
+      `the store ignores it, so all schemas of this database would share their locks and completed work. Remove \`${name}\` ` +
+      'from the URL or the options of the store, which keeps all data. Only if a second environment uses this database, ' +
+      'give that one a `namespace`, which a command takes as --namespace. It then starts without completed work.';
+    throw new LockOptionsError(name, schema, remedy);
+  }
+}
+
+export function parametersOf(connectionString: string | undefined): URLSearchParams {
+  return new URLSearchParams(/\?([^#]*)/.exec(connectionString ?? '')?.[1]);
+}
+
+function refuseBlankAddress(options: PostgresConnectionOptions & Readonly<Record<string, unknown>>): void {
+  const { connectionString, host } = options;
+  // `pg` prefers this variable to localhost.
+  if (process.env['PGHOST']) return;
+  if (connectionString) {
+    // A URL overrides `host`, even if it has none.
+    if (URL_WITHOUT_HOST.test(connectionString) && !parametersOf(connectionString).get('host'))
+      throw missingAddress('connection', connectionString);
+  } else if (!host) {
+    const blank = ['connectionString', 'url', 'host'].find((name) => name in options && isBlank(options[name]));
+    if (blank !== undefined) throw missingAddress(blank, options[blank]);
+  }
 }
 
 /** Replaces the parameters that `pg` would misread. The others keep their exact text. */

@@ -1,6 +1,6 @@
 import { describeParameter } from '../../common/redact.js';
 import { findCertificateDoubt } from '../support/option-checks.js';
-import { asksForChannelBinding, type PostgresConnectionOptions } from './connection-address.js';
+import { asksForChannelBinding, parametersOf, type PostgresConnectionOptions } from './connection-address.js';
 import type { PgClient } from './session/pg-client.js';
 
 type Connection = PostgresConnectionOptions & Readonly<Record<string, unknown>>;
@@ -30,17 +30,10 @@ const REMEDIES = new Map([
   ...['tls', 'sslmode', 'sslrootcert', 'ca'].map((name) => [name, USE_SSL] as const),
   ['query_timeout', USE_TIMEOUT],
 ]);
-/** TypeORM, Sequelize and MikroORM pass the content of these options on to `pg`. */
-const NESTED_OPTIONS = ['extra', 'dialectOptions', 'driverOptions'];
 
 /** Returns what is doubtful about a connection, each as the rest of a sentence. */
-export function findDoubts(
-  given: PostgresConnectionOptions,
-  client: ResolvedOptions,
-  namespace: string | undefined,
-): string[] {
+export function findDoubts(given: PostgresConnectionOptions, client: ResolvedOptions): string[] {
   const connection = given as Connection;
-  const { connectionString = '' } = connection;
   const { host } = client;
   const doubts = [
     ...findOverridden(connection, client),
@@ -49,17 +42,6 @@ export function findDoubts(
   ];
   const certificateDoubt = findCertificateDoubt('ssl', client.ssl);
   if (certificateDoubt !== undefined) doubts.push(certificateDoubt);
-  const schema = /[?&]schema=([^&#]*)/.exec(connectionString)?.[1] ?? connection['schema'];
-  if (schema && schema !== 'public' && namespace === undefined) {
-    doubts.push(
-      'ignores the `schema` of its address, so all applications in this database share their locks and completed work. ' +
-        'To separate them, give each its own `namespace`. Stop all its instances for this change, and note that it forgets completed work.',
-    );
-  }
-  const hasEmptyAddress =
-    ['host', 'connectionString', 'url'].some((name) => name in connection) && !connection.host && !connectionString;
-  if (hasEmptyAddress && host === 'localhost')
-    doubts.push('is used because `connection` has no host. Check that the variable with its address is set.');
   if (host.endsWith('.neon.tech')) {
     doubts.push(
       'never scales to zero while this application runs, because the store checks its connection every few seconds. To avoid that, keep the locks in Redis.',
@@ -99,11 +81,6 @@ function findIgnored(connection: Connection): string[] {
     const isRepetition = name === 'username' && connection[name] === connection.user;
     if (connection[name] && !isRepetition) doubts.push(`ignores the option \`${name}\`. ${remedy}`);
   }
-  for (const name of NESTED_OPTIONS) {
-    const nested = (connection[name] ?? {}) as { ssl?: unknown; connection?: { ssl?: unknown } };
-    const hasSsl = Boolean(nested.ssl ?? nested.connection?.ssl);
-    if (hasSsl && !connection.ssl) doubts.push(`ignores the \`ssl\` in the option \`${name}\`. ${USE_SSL}`);
-  }
   if (connection['url'] && connection.host && !connection.connectionString)
     doubts.push('ignores the option `url`, because `host` is set. Remove `url`.');
   return doubts;
@@ -111,7 +88,7 @@ function findIgnored(connection: Connection): string[] {
 
 function findIgnoredParameters(connection: Connection, client: ResolvedOptions): string[] {
   const { connectionString = '' } = connection;
-  const names = new URLSearchParams(/\?([^#]*)/.exec(connectionString)?.[1]).keys();
+  const names = parametersOf(connectionString).keys();
   const isSocket = connectionString.startsWith('socket:');
   return [...new Set(names)]
     .filter((name) => !KNOWN_PARAMETERS.has(name) && !(isSocket && SOCKET_PARAMETERS.includes(name)))

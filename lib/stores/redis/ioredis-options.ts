@@ -56,7 +56,7 @@ export function toIoredisOptions({ url, ...beside }: RedisNodeOptions, warn: War
   const options = convert(beside, warn);
   if (!url) return checkCombination(options, warn);
   const parsed = new URL(url);
-  // `parseRedisUrl` compares this parameter with the scheme.
+  // `parseNode` checks that this parameter agrees with the other settings.
   if (/^(?:true|false)$/i.test(parsed.searchParams.get('ssl') ?? '')) parsed.searchParams.delete('ssl');
   const parameters = convert(Object.fromEntries(parsed.searchParams), warn, String(url));
   // As in ioredis, the URL wins.
@@ -134,14 +134,12 @@ function fromText(name: string, given: string, warn: Warn): unknown {
 }
 
 function checkCombination(options: RedisNodeOptions, warn: Warn): RedisNodeOptions {
-  const { tls, password, sentinels, enableTLSForSentinelMode } = options;
+  const { tls, password } = options;
   // It stays on, because a password must never be sent unencrypted by a guess.
   if (typeof tls === 'string' && tls !== '' && !/^(?:true|1|RedisCloud\w+)$/i.test(tls))
     warn("has text as `tls`, and any text turns TLS on, even 'false'. Give `tls: {}` for TLS, or undefined for none.");
   const certificateDoubt = findCertificateDoubt('tls', tls);
   if (certificateDoubt !== undefined) warn(certificateDoubt);
-  if (tls && sentinels && !enableTLSForSentinelMode)
-    warn('has `tls`, which is ignored behind Sentinels. Add `enableTLSForSentinelMode: true` and `sentinelTLS`.');
   if (typeof password !== 'function' && !(password instanceof Promise)) return options;
   // ioredis would send the source code of the function.
   const remedy = 'it is a function or a promise. Give text, or a client of your own if the password expires.';

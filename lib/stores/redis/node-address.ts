@@ -1,6 +1,16 @@
 import { LockOptionsError, refuseUrls } from '../../common/errors.js';
 import { isAddress } from '../../common/redact.js';
-import { isHostList, parseServerUrl, splitUrls, unquote, urlText, type UrlFormat } from '../support/server-url.js';
+import {
+  isBlank,
+  isHostList,
+  missingAddress,
+  parseServerUrl,
+  splitUrls,
+  unquote,
+  urlText,
+  type UrlFormat,
+} from '../support/server-url.js';
+import { findTlsRequest, ignoredTls } from '../support/tls-request.js';
 import { toIoredisOptions, type Warn } from './ioredis-options.js';
 import { isNodeRedisClient, isRedisClient, type RedisNodeEntry, type RedisNodeOptions } from './redis-client.js';
 
@@ -9,7 +19,7 @@ const FORMAT: UrlFormat = {
   schemes: ['redis', 'rediss', 'valkey', 'valkeys'],
   remedy: "give a URL such as 'redis://host:6379', ioredis options, or a client of ioredis, iovalkey or node-redis.",
 };
-const NO_HOST = 'has no host, so it is localhost. Check that the variable with its address is set.';
+const ADDRESS_OPTIONS = ['host', 'path', 'url', 'socket', 'connection', 'sentinels'];
 const SEVERAL_HOSTS = 'it has several hosts. Give one host, `sentinels`, or a Cluster client.';
 const DATABASE_IS_A_NUMBER = 'the database of a Redis is a number. To separate applications by name, use `namespace`.';
 
@@ -19,13 +29,30 @@ const DATABASE_IS_A_NUMBER = 'the database of a Redis is a number. To separate a
  */
 export function parseNode(node: RedisNodeEntry, warn: Warn): RedisNodeEntry {
   const entry = parseEntry(node, warn);
-  if (typeof entry === 'string') toIoredisOptions({ url: entry }, warn);
-  else if (!isRedisClient(entry) && !isNodeRedisClient(entry)) toIoredisOptions(entry as RedisNodeOptions, warn);
+  if (isRedisClient(entry) || isNodeRedisClient(entry)) return entry;
+  const options = toIoredisOptions(typeof entry === 'string' ? { url: entry } : (entry as RedisNodeOptions), warn);
+  refuseIgnoredTls(node, options);
   return entry;
 }
 
+/** Like `parseNode`, for a URL. @throws LockOptionsError */
+export function parseRedisUrl(given: string, warn: Warn = () => undefined): string {
+  return parseNode(given, warn) as string;
+}
+
+function refuseIgnoredTls(node: RedisNodeEntry, options: RedisNodeOptions): void {
+  const { url, sentinels, enableTLSForSentinelMode, tls = String(url).startsWith('rediss:') } = options;
+  if (tls && (!sentinels || enableTLSForSentinelMode)) return;
+  const request = sentinels && enableTLSForSentinelMode ? 'enableTLSForSentinelMode' : findTlsRequest(node);
+  if (request === undefined) return;
+  const remedy = sentinels
+    ? 'Behind Sentinels, give `tls: {}`, `sentinelTLS: {}` and `enableTLSForSentinelMode: true`.'
+    : 'Begin the URL with rediss://, or give `tls: {}` beside `host`.';
+  throw ignoredTls(request, remedy);
+}
+
 function parseEntry(node: RedisNodeEntry, warn: Warn): RedisNodeEntry {
-  if (typeof node === 'string' || node instanceof URL) return parseRedisUrl(urlText(node), warn);
+  if (typeof node === 'string' || node instanceof URL) return parseUrl(urlText(node), warn);
   if (isNodeRedisClient(node)) {
     checkHosts((node.options as { socket?: object } | undefined)?.socket);
     if (typeof node.duplicate === 'function' && 'destroy' in node && !('getSentinelNode' in node)) return node;
@@ -44,8 +71,7 @@ function parseEntry(node: RedisNodeEntry, warn: Warn): RedisNodeEntry {
   return parseOptions(node, warn);
 }
 
-/** @throws LockOptionsError */
-export function parseRedisUrl(given: string, warn: Warn = () => undefined): string {
+function parseUrl(given: string, warn: Warn): string {
   if (splitUrls(given).length > 1) {
     // Splitting it would be unsafe: a majority of the others could grant a key that an instance holds on the first.
     const remedy =
@@ -55,14 +81,13 @@ export function parseRedisUrl(given: string, warn: Warn = () => undefined): stri
   }
   const { text, scheme, host, path, parameters } = parseServerUrl(given, FORMAT);
   if (!URL.canParse(text)) throw new LockOptionsError('nodes', text, 'it has no host.');
-  if (host === '' && !parameters.has('path') && !parameters.has('host')) warn(NO_HOST);
+  if (host === '' && !parameters.get('path') && !parameters.get('host')) throw missingAddress('nodes', text);
   if (isHostList(host)) throw new LockOptionsError('nodes', '…', SEVERAL_HOSTS);
   const database = path || (parameters.get('db') ?? '0');
   if (!/^\d/.test(database)) throw new LockOptionsError('nodes', text, DATABASE_IS_A_NUMBER);
   if (!/^\d+\/?$/.test(database)) warn('has text after the number of its database, which is ignored.');
   const ssl = parameters.get('ssl')?.toLowerCase();
   const usesTls = ['rediss', 'valkeys'].includes(scheme);
-  if (ssl === 'true' && !usesTls) warn('has `ssl=true`, which is ignored. For TLS, begin the URL with rediss://.');
   if (ssl === 'false' && usesTls) warn('has `ssl=false`, which is ignored, because its scheme turns TLS on.');
   return text.replace(/^valkey/, 'redis');
 }
@@ -82,21 +107,31 @@ function parseOptions(given: RedisNodeOptions, warn: Warn): RedisNodeEntry {
     const inner = connection as RedisNodeEntry;
     if (isRedisClient(inner) || isNodeRedisClient(inner)) return parseEntry(inner, warn);
     const address = typeof inner === 'string' || inner instanceof URL ? { url: inner } : inner;
-    return parseOptions({ ...options, ...address, connection: undefined }, warn);
+    const { connection: _nested, ...merged }: RedisNodeOptions = { ...options, ...address };
+    return parseOptions(merged, warn);
   }
   if (url && typeof url !== 'string' && !(url instanceof URL)) throw new LockOptionsError('url', url, FORMAT.remedy);
   const converted = url || socket ? fromNodeRedis(given, warn) : {};
   const merged: Record<string, unknown> = { ...converted, ...options };
   if ('db' in converted && converted['db'] === merged['db']) delete merged['database'];
   if (url) {
-    const text = parseRedisUrl(urlText(url), warn);
+    const text = parseUrl(urlText(url), warn);
     if (merged['tls'] === false && text.startsWith('rediss:'))
       warn('has `tls: false`, which is ignored, because the scheme of its URL turns TLS on.');
     return { ...checkOptions(merged), url: text, ...(text.startsWith('rediss:') ? { tls: merged['tls'] || {} } : {}) };
   }
-  const meansLocalhost = merged['port'] !== undefined && !('host' in merged) && !('url' in given);
-  if (!merged['host'] && !merged['path'] && !meansLocalhost) warn(NO_HOST);
+  if (!merged['host'] && !merged['path']) {
+    refuseBlankAddress(given);
+    if (socket) refuseBlankAddress(socket as RedisNodeOptions);
+    if (merged['port'] === undefined) warn('has no host, so it is localhost. If you mean that, give it as `host`.');
+  }
   return checkOptions(merged);
+}
+
+/** For options without a host or a path. */
+function refuseBlankAddress(options: RedisNodeOptions): void {
+  const blank = ADDRESS_OPTIONS.find((name) => name in options && isBlank(options[name]));
+  if (blank !== undefined) throw missingAddress(blank, options[blank]);
 }
 
 /** Converts the options in which node-redis differs from ioredis. */
@@ -116,9 +151,13 @@ function checkOptions(options: RedisNodeOptions): RedisNodeOptions {
   if (Number.isNaN(toNumber(db))) throw new LockOptionsError('db', db, DATABASE_IS_A_NUMBER);
   if (sentinels && !Array.isArray(sentinels))
     throw new LockOptionsError('sentinels', '…', "give a list such as [{ host: 'sentinel-1', port: 26379 }].");
+  for (const sentinel of (sentinels || []) as RedisNodeOptions[]) {
+    if (isBlank(sentinel?.host)) refuseBlankAddress({ ...sentinel });
+  }
   if (path || sentinels) return options;
   if (isHostList(host)) throw new LockOptionsError('host', '…', SEVERAL_HOSTS);
   const cleanHost = typeof host === 'string' ? unquote(host) : host;
+  if (host && cleanHost === '') throw missingAddress('host', host);
   if (typeof cleanHost === 'string' && /^[^:]+:[^:]*$/.test(cleanHost))
     throw new LockOptionsError('host', '…', 'give the port as the option `port`.');
   const cleanPort = toNumber(port) as number | undefined;

@@ -48,6 +48,19 @@ export function withoutComment(url: string): string {
   return /^\w.*[?&]keyPrefix=[^&]*$/.test(address) ? text : unquote(address);
 }
 
+/** Whether a value is what a variable gives that is not set, or empty. */
+export function isBlank(value: unknown): boolean {
+  return typeof value === 'string' ? unquote(value) === '' : !value;
+}
+
+/** The error for an address that is given without a host. Clients would connect to localhost instead. */
+export function missingAddress(option: string, value: unknown): LockOptionsError {
+  const remedy =
+    'it names no server. Check that the variable with the address is set. If you mean a server on localhost, which ' +
+    'other machines do not share, write its address.';
+  return new LockOptionsError(option, value, remedy);
+}
+
 /** Whether it is a list such as `db-1,db-2`, which clients take for one name. The path of a socket can have a comma. */
 export function isHostList(host: unknown): boolean {
   return typeof host === 'string' && host.includes(',') && !/[/=]/.test(host);

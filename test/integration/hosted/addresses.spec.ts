@@ -68,12 +68,17 @@ describe('The log', () => {
       `Locks are stored in Redis ${host}:${redis.port} with PostgreSQL ${host}:${database.port}/postgres as the fallback, in the namespace shop`,
     );
   });
+});
 
-  it('warns of the schema in a Prisma URL until there is a namespace', async () => {
-    const warnings = async (namespace?: string): Promise<readonly string[]> =>
-      (await openLocks((context) => connectPostgres(`${database.url}?schema=staging`, { ...context, namespace })))
-        .logged;
-    expect(await warnings()).toEqual([expect.stringMatching(/ignores the `schema`.*`namespace`/)]);
-    expect(await warnings('staging')).toEqual([]);
+describe('The schema in a URL for Prisma', () => {
+  it('is refused, unless it is `public` or there is a namespace', async () => {
+    const warnings = async (query: string, namespace?: string): Promise<readonly string[]> =>
+      (await openLocks((context) => connectPostgres(`${database.url}?${query}`, { ...context, namespace }))).logged;
+    await expect(warnings('schema=staging')).rejects.toThrow(/Remove `schema`.*keeps all data.*`namespace`/);
+    await expect(warnings('currentSchema=staging')).rejects.toThrow('Remove `currentSchema`');
+    const connection = { url: database.url, schema: 'staging' };
+    await expect(connectPostgres({ connection, mode: 'transaction' })).rejects.toThrow('Remove `schema`');
+    expect(await warnings('schema=staging', 'staging')).toEqual([]);
+    expect(await warnings('schema=public')).toEqual([]);
   });
 });

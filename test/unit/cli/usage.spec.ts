@@ -121,7 +121,11 @@ describe('readStoreAddress', () => {
   it('returns the default of the module if no address is given', () => {
     const address = { nodes: ['redis://localhost:6379'], database: undefined, isDefault: true, variables: [] };
     expect(readStoreAddress(args('ls'), {})).toEqual(address);
-    expect(readStoreAddress(args('ls'), { REDIS_NODES: '', DATABASE_URL: '' })).toEqual(address);
+  });
+
+  it.each(['REDIS_NODES', 'REDIS_URL', 'DATABASE_URL'])('refuses an empty %s instead of using localhost', (name) => {
+    expect(refusal(() => readStoreAddress(args('ls'), { [name]: '' }))).toContain(`${name} is empty`);
+    expect(readStoreAddress(args('ls --node redis://a'), { [name]: '' }).nodes).toEqual(['redis://a']);
   });
 
   it('requires Redis nodes and DATABASE_URL for --fallback', () => {

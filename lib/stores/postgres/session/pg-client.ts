@@ -1,5 +1,6 @@
 import { LockOptionsError } from '../../../common/errors.js';
 import { isHostList } from '../../support/server-url.js';
+import { findTlsRequest, ignoredTls } from '../../support/tls-request.js';
 import { hasPassword } from '../../../common/redact.js';
 import type { Timers } from '../../../common/runtime.js';
 import { asksForChannelBinding, toUrlOfPg, type PostgresConnectionOptions } from '../connection-address.js';
@@ -84,6 +85,9 @@ export async function clientFactory(connection: PostgresConnectionOptions): Prom
     const remedy = 'it has several hosts, which pg does not support. Give one host that always leads to the primary.';
     throw new LockOptionsError('host', '…', remedy);
   }
+  const tlsRequest = client.ssl ? undefined : findTlsRequest(connection);
+  if (tlsRequest !== undefined)
+    throw ignoredTls(tlsRequest, 'Write `sslmode=verify-full` in the URL, or give `ssl: true` beside `host`.');
   // Without TLS, `pg` would fail behind a proxy that adds it.
   const bindsChannel = Boolean(client.ssl) && asksForChannelBinding(connection);
   return () => create(bindsChannel);

@@ -8,6 +8,7 @@ import { realTime, type Runtime } from '../../../common/runtime.js';
 import type { NodeHealth, StoreContext } from '../../lock-store.js';
 import { Reachability } from '../../support/reachability.js';
 import { ServerClock } from '../../support/server-clock.js';
+import { refuseIgnoredSchema } from '../connection-address.js';
 import { findDoubts } from '../connection-doubts.js';
 import { FenceCleanup } from '../fence-cleanup.js';
 import { idleLimitMs, type PostgresSettings } from '../postgres.options.js';
@@ -79,12 +80,12 @@ export class ReconnectingSession {
     runtime: Runtime,
     private readonly listener?: SessionListener,
   ) {
+    if (context.namespace === undefined) refuseIgnoredSchema(settings.connection);
     const client = createClient();
     const { host, port, database = '' } = client;
     this.description = `PostgreSQL ${host}:${port}/${database}`;
     this.name = `postgres ${host}:${port}`;
-    for (const doubt of findDoubts(settings.connection, client, context.namespace))
-      context.log(`${this.name} ${doubt}`);
+    for (const doubt of findDoubts(settings.connection, client)) context.log(`${this.name} ${doubt}`);
     this.reachability = new Reachability(this.name);
     this.clock = new ServerClock(this.name, runtime, context.log);
     this.namespace = context.namespace;

@@ -8,7 +8,7 @@ const address = { host: 'db.test', database: 'shop' };
 
 async function doubtsOf(given: unknown): Promise<string[]> {
   const connection = parseConnection(given);
-  return findDoubts(connection, (await clientFactory(connection))(), undefined);
+  return findDoubts(connection, (await clientFactory(connection))());
 }
 
 describe('A setting of a PostgreSQL connection', () => {
@@ -17,17 +17,15 @@ describe('A setting of a PostgreSQL connection', () => {
     [{ connectionString, password: () => 'secret' }, 'To use the function'],
     [{ connectionString, port: 6543 }, '`port` beside a URL'],
     [{ connectionString, database: 'other' }, '`database` beside a URL'],
-    [{ connectionString: `${connectionString}?sslmode=disable`, ssl: true }, 'the option `ssl`'],
     [{ url: `${connectionString}?ssl=true`, ssl: { ca: 'secret' } }, 'the option `ssl`'],
     [{ ...address, url: connectionString }, 'the option `url`'],
     [{ ...address, username: 'app' }, 'Call it `user`'],
-    [{ ...address, sslmode: 'verify-full' }, '`sslmode`'],
-    [{ ...address, extra: { ssl: true } }, '`extra`'],
+    [{ ...address, ssl: true, sslmode: 'verify-full' }, '`sslmode`'],
     [{ ...address, ssl: { ca: '/etc/ca.pem' } }, '`ssl.ca`'],
     [{ ...address, query_timeout: 100 }, '`query_timeout`'],
     [`${connectionString}?query_timeout=100`, '`timeout` of the store'],
     [`${connectionString}?channel_binding=require`, 'TLS'],
-    [`${connectionString}?sslaccept=strict`, '`sslaccept`'],
+    [`${connectionString}?sslmode=verify-full&sslaccept=strict`, '`sslaccept`'],
   ])('is named if it has no effect: %j', async (connection, text) => {
     const doubts = await doubtsOf(connection);
     expect(doubts).toEqual([expect.stringContaining(text)]);

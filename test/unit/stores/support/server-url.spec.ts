@@ -101,13 +101,9 @@ describe('An entry of nodes', () => {
   ])('%j is refused', (node, cause) => expect(() => checkNodes([node])).toThrow(cause));
 
   it.each<[RedisNodeEntry, string]>([
-    ['redis://', 'no host'],
-    [{ host: undefined, port: 7000 }, 'no host'],
-    [{ url: undefined }, 'no host'],
-    [{ socket: { host: undefined } }, 'no host'],
+    [{}, 'no host'],
     [{ host: 'a', url: 'redis://b' }, '`url` is ignored'],
     ['redis://a/0,b', 'text after'],
-    ['redis://a?ssl=true', 'rediss://'],
   ])('%j is accepted with a warning', (node, doubt) => {
     const logged: string[] = [];
     checkNodes([node], (message) => logged.push(message));
@@ -129,16 +125,9 @@ describe('A connection to PostgreSQL', () => {
     expect(parseConnection(connection)).toMatchObject({ connectionString: 'postgres://db/app' });
   });
 
-  it('is doubtful without a host and on Neon, but not with the default schema of Prisma', () => {
+  it('is doubtful on Neon, but not with the default schema of Prisma', () => {
     const port = 5432;
-    expect(findDoubts({ host: undefined }, { host: 'localhost', port }, undefined)).toEqual([
-      expect.stringContaining('no host'),
-    ]);
-    expect(findDoubts({}, { host: 'ep-1.neon.tech', port }, undefined)).toEqual([
-      expect.stringContaining('scales to zero'),
-    ]);
-    expect(
-      findDoubts({ connectionString: 'postgres://db/app?schema=public' }, { host: 'db', port }, undefined),
-    ).toEqual([]);
+    expect(findDoubts({}, { host: 'ep-1.neon.tech', port })).toEqual([expect.stringContaining('scales to zero')]);
+    expect(findDoubts({ connectionString: 'postgres://db/app?schema=public' }, { host: 'db', port })).toEqual([]);
   });
 });
