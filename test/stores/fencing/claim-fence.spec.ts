@@ -115,7 +115,7 @@ describe('claimFence', () => {
     const db: SqlClient = { query: async () => expect('a query').toBe('none') };
     const refusal = claimFence(db, { resource: name as string, token: token as number });
     await expect(refusal).rejects.toThrow(LockOptionsError);
-    await expect(refusal).rejects.toMatchObject({ option, message: expect.stringMatching(message) });
+    await expect(refusal).rejects.toMatchObject({ option, fullMessage: expect.stringMatching(message) });
   });
 
   it.each([undefined, null, {}, 'postgres://localhost'])('refuses %o as a database', async (db) => {
