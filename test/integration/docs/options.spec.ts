@@ -57,7 +57,7 @@ describe('The tables of the page on options', () => {
       waitMs: terms.waitMs,
       minHoldMs: terms.minHoldMs,
     });
-    expect(toMs('rememberFor', code(ofLock.get('rememberFor')!))).toBe(terms.rememberForMs);
+    expect([ofLock.get('rememberFor'), terms.rememberForMs]).toEqual(['none', 0]);
     for (const option of ['autoRenew', 'reentrant', 'onLost'] as const) {
       expect([option, code(ofLock.get(option)!)]).toEqual([option, String(terms[option])]);
     }
