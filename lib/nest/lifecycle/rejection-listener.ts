@@ -1,3 +1,4 @@
+import { config as rxjsConfig } from 'rxjs';
 import { nextTick, setImmediate } from '../../common/runtime.js';
 import { Applications, processWide } from './process-wide.js';
 
@@ -26,15 +27,27 @@ class RejectionListener {
     this.#stopListening();
     if (this.#isNeeded && this.#handlers.all.length > 0) {
       process.prependListener('unhandledRejection', this.#onRejection);
+      rxjsConfig.onUnhandledError ??= this.#onObservableError;
+    } else if (rxjsConfig.onUnhandledError === this.#onObservableError) {
+      rxjsConfig.onUnhandledError = null;
     }
   }
+
+  #offer(reason: unknown): boolean {
+    return this.#handlers.all.some((handler) => handler.handle(reason));
+  }
+
+  /** If a subscriber has no callback for errors, rxjs throws them from a timer, which is no rejection. */
+  readonly #onObservableError = (error: unknown): void => {
+    if (!this.#offer(error)) throw error;
+  };
 
   #stopListening(): void {
     process.off('unhandledRejection', this.#onRejection);
   }
 
   readonly #onRejection = (reason: unknown): void => {
-    if (this.#handlers.all.some((handler) => handler.handle(reason))) return;
+    if (this.#offer(reason)) return;
     setImmediate(() => this.#update());
     // The other listeners come next, and some of them only act if they are alone, as that of Vitest does.
     if (process.listenerCount('unhandledRejection') > 1) return this.#stopListening();

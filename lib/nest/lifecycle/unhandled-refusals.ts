@@ -13,6 +13,7 @@ import {
 import { stackOf } from '../../common/redact.js';
 import { setImmediate } from '../../common/runtime.js';
 import { currentTick } from '../../jobs/job.js';
+import { onExpressRequest } from '../internals/express-requests.js';
 import type { NestServer } from '../internals/microservices.js';
 import { createLogger } from '../logger.js';
 import { Applications } from './process-wide.js';
@@ -71,6 +72,8 @@ export class UnhandledRefusals implements RejectionHandler {
     const server = this.http.httpAdapter?.getHttpServer() as Server | undefined;
     // A test can replace the adapter, and a serverless one has no such server.
     server?.once?.('listening', () => (this.#hasListened = true));
+    // The application can call only `init()`, and pass Express to servers of its own.
+    onExpressRequest(this.http.httpAdapter, () => (this.#hasListened = true));
   }
 
   /**

@@ -3,7 +3,11 @@ import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Transport } from '@nestjs/microservices';
 import { DistributedLockModule, LockManager, MemoryStore } from 'nestjs-fenced-lock';
+import { once } from 'node:events';
+import { createServer, type RequestListener } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { setImmediate, setTimeout } from 'node:timers/promises';
+import { from } from 'rxjs';
 
 // An application with an error that nobody handles. Arguments: the kind of application, the error, and a listener.
 const [kind, failure = '', listener] = process.argv.slice(2);
@@ -29,6 +33,8 @@ const FAILURES: Record<string, (locks: LockManager) => Promise<unknown>> = {
   'lost lock': (locks) => locks.withLock('free', { maxHold: '10ms' }, (lock) => setTimeout(60_000, 0, lock)),
   'invalid option': (locks) => refuse(locks).catch(() => locks.acquire('')),
   bug: (locks) => refuse(locks).catch(() => Promise.reject(new RangeError('a bug'))),
+  'refusal of an Observable': (locks) => subscribeTo(refuse(locks)),
+  'bug of an Observable': (locks) => subscribeTo(FAILURES['bug']!(locks)),
   async 'bug and refusals'(locks) {
     const refusal = (await refuse(locks).catch((error: unknown) => error)) as Error;
     void Promise.reject(new RangeError('a bug'));
@@ -37,6 +43,13 @@ const FAILURES: Record<string, (locks: LockManager) => Promise<unknown>> = {
     throw refusal;
   },
 };
+
+async function subscribeTo(call: Promise<unknown>): Promise<void> {
+  from(call).subscribe();
+  await call.catch(() => undefined);
+  // rxjs throws the error from an earlier timer.
+  await setTimeout(5);
+}
 
 async function fail(locks: LockManager): Promise<void> {
   try {
@@ -74,6 +87,13 @@ const serve = async (module = moduleWith()) => {
 
 const KINDS: Record<string, () => Promise<unknown>> = {
   server: async () => void fail((await serve()).get(LockManager)),
+  async 'server of its own'() {
+    const app = await (await NestFactory.create(moduleWith(), { logger })).init();
+    const server = createServer(app.getHttpAdapter().getInstance() as RequestListener).listen(0, '127.0.0.1');
+    await once(server, 'listening');
+    await fetch(`http://127.0.0.1:${(server.address() as AddressInfo).port}`);
+    void fail(app.get(LockManager));
+  },
   async microservice() {
     const options = { host: '127.0.0.1', port: 0 };
     const app = await NestFactory.createMicroservice(moduleWith(), { transport: Transport.TCP, options, logger });

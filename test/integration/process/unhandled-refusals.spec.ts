@@ -17,6 +17,8 @@ describe('An error that nobody handles', () => {
     ['server', 'refusal', 'LockBusyError'],
     ['server', 'late refusal', 'LockBusyError'],
     ['server', 'lost lock', 'LockLostError'],
+    ['server', 'refusal of an Observable', 'LockBusyError'],
+    ['server of its own', 'refusal', 'LockBusyError'],
     ['microservice', 'refusal', 'LockBusyError'],
     ['worker', 'refusal', 'LockBusyError'],
   ])('is logged in a %s: %s', async (kind, failure, name) => {
@@ -29,6 +31,8 @@ describe('An error that nobody handles', () => {
     ['startup hook of a second server', 'refusal', 'LockBusyError'],
     ['step before listen()', 'refusal', 'LockBusyError'],
     ['server', 'bug', 'RangeError'],
+    ['server', 'bug of an Observable', 'RangeError'],
+    ['script', 'refusal of an Observable', 'LockBusyError'],
     ['server', 'invalid option', 'LockOptionsError'],
   ])('ends the process in a %s: %s', async (kind, failure, name) => {
     const { code, lines, child } = await run([kind, failure]);

@@ -1,0 +1,20 @@
+import type { AbstractHttpAdapter } from '@nestjs/core';
+
+interface Express {
+  handle?: (...args: unknown[]) => unknown;
+}
+
+/**
+ * Calls `listener` for each request that Express gets, from whichever server. A middleware would come too late, because
+ * Nest adds the routes before the first hook. Does nothing on other platforms.
+ */
+export function onExpressRequest(adapter: Partial<AbstractHttpAdapter> | undefined, listener: () => void): void {
+  const express = adapter?.getInstance?.<Express | undefined>();
+  if (typeof express !== 'function') return;
+  const { handle } = express as Express;
+  if (!handle) return;
+  (express as Express).handle = function (...args): unknown {
+    listener();
+    return handle.apply(this, args);
+  };
+}
