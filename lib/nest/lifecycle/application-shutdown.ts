@@ -163,20 +163,26 @@ export class ApplicationShutdown implements LockedWork {
   }
 
   /** Ends the locked work within one timeout. New work goes elsewhere, as it would if the process had ended. */
-  finish(): Promise<void> {
+  finish(waitsForAllRequests: boolean): Promise<void> {
     const shutdowns = [...this.timeouts.keys()];
     const awaited = (this.finishing = new Set(shutdowns.flatMap(({ awaitedWork }) => awaitedWork)));
     for (const [shutdown, timeoutMs] of this.timeouts) shutdown.endWithin(timeoutMs);
-    if (this.server?.listening) refuseRequests(this.server);
+    const server = this.server?.listening ? this.server : undefined;
+    if (server) refuseRequests(server);
+    const allAnswered = server && waitsForAllRequests ? waitForConnections(server) : undefined;
     const runSteps = async (): Promise<void> => {
       await this.begin();
       await this.drain();
-      await Promise.all([this.queues.closeWorkers(), waitForAnswers(awaited)]);
+      await Promise.all([this.queues.closeWorkers(), waitForAnswers(awaited), allAnswered]);
       await this.close(undefined);
     };
     const finished = waitAtMost(systemRuntime, this.longestTimeoutMs, runSteps());
     this.lateRefusals.startDelaying(shutdowns, finished);
     return finished;
+  }
+
+  processExits(): void {
+    for (const shutdown of this.timeouts.keys()) shutdown.processExits();
   }
 
   get longestTimeoutMs(): number {
@@ -231,6 +237,16 @@ function refuseRequests(server: Server): void {
     response.shouldKeepAlive = false;
     response.writeHead(503).end();
   });
+}
+
+/** Resolves when a server that is closing has no connections. Keep-alive would hold one open after its last answer. */
+async function waitForConnections(server: Server): Promise<void> {
+  const state = { isClosed: false };
+  server.once('close', () => (state.isClosed = true));
+  while (!state.isClosed) {
+    (server as Partial<Server>).closeIdleConnections?.();
+    await pause(systemRuntime, ANSWER_POLL_MS);
+  }
 }
 
 /** A request sends its answer after it has released its lock. */

@@ -11,8 +11,13 @@ const isInitProcess = process.pid === 1;
 
 export interface LockedWork {
   readonly hasTasks: boolean;
-  /** Resolves when the process may end. */
-  finish(): Promise<void>;
+  /**
+   * Resolves when the process may end.
+   * @param waitsForAllRequests whether requests without a lock may finish too
+   */
+  finish(waitsForAllRequests: boolean): Promise<void>;
+  /** Called if the process exits after other code has handled a signal. */
+  processExits(): void;
 }
 
 /** If nobody else listens for a signal, this delays the end of the process until its locked work has ended. */
@@ -53,18 +58,25 @@ class SignalListener {
   readonly #onSignal = (signal: NodeJS.Signals): void => {
     if (this.#isFinishing) return;
     const others = this.countOthers(signal);
-    const isBusy = this.#applications.all.some(({ hasTasks }) => hasTasks);
+    // Without this listener, the signal would not cut off the open requests of PID 1.
+    const isBusy = isInitProcess || this.#applications.all.some(({ hasTasks }) => hasTasks);
     if (isBusy && others <= countExitHooks()) return void this.#finish(signal);
     // The other listeners come next, and some of them only act if they are alone.
     process.off(signal, this.#onSignal);
     if (others === 0) this.#endProcess(signal);
+    // A logger can flush its buffer in its own listener, so the warning has to come first.
+    process.off('exit', this.#onExit).prependListener('exit', this.#onExit);
+  };
+
+  readonly #onExit = (): void => {
+    for (const application of this.#applications.all) application.processExits();
   };
 
   async #finish(signal: NodeJS.Signals): Promise<void> {
     this.#isFinishing = true;
     // signal-exit counts the listeners in this same event, and leaves the signal to this one.
     realTime(systemRuntime).timers.start(() => this.#endAtNextSignal(), ECHO_MS);
-    await Promise.allSettled(this.#applications.all.map((application) => application.finish()));
+    await Promise.allSettled(this.#applications.all.map((application) => application.finish(isInitProcess)));
     this.#stopListening();
     try {
       if (countExitHooks() > 0) process.emit(signal, signal);
@@ -80,6 +92,7 @@ class SignalListener {
 
   #stopListening(): void {
     for (const signal of SIGNALS) process.off(signal, this.#onSignal);
+    process.off('exit', this.#onExit);
   }
 
   #endProcess(signal: NodeJS.Signals): void {

@@ -39,6 +39,13 @@ class Routes {
     await setTimeout(100);
     return result;
   }
+
+  @Get('unlocked')
+  async read(): Promise<string> {
+    say('begun');
+    await mayEnd;
+    return this.billing.bill();
+  }
 }
 
 async function start() {
@@ -59,6 +66,7 @@ const app = await start();
 const locks = app.get(LockManager);
 if (has('used')) await locks.withLock(`${prefix}:billing`, () => undefined);
 if (has('own handler')) process.once('SIGTERM', () => say(`${process.listenerCount('SIGTERM')} other listeners`));
+if (has('exiting handler')) process.on('SIGTERM', () => process.exit(0));
 if (has('signal-exit')) {
   const { onExit } = createRequire(import.meta.url)('signal-exit') as { onExit(hook: () => void): void };
   onExit(() => say('cleanup'));

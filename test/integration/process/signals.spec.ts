@@ -5,6 +5,7 @@ import { spawnSync } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
+import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 import { nodeArguments } from '../../support/processes/child-process.js';
 import { ManagedProcess } from '../../support/processes/managed-process.js';
@@ -127,6 +128,17 @@ describe('Without shutdown hooks, a signal', () => {
   });
 
   it.each([
+    ['call', true],
+    ['used', false],
+  ])('is logged if a handler of the application exits under locked work: %s', async (work, isCutOff) => {
+    const app = await start('exiting handler', work);
+    if (isCutOff) await app.child.waitForOutput('begun');
+    app.signal('SIGTERM');
+    expect(await app.child.exited).toEqual({ code: 0, signal: null });
+    expect(/exits after a signal.*billing/.test(app.child.output)).toBe(isCutOff);
+  });
+
+  it.each([
     ['signal-exit', ['begun', 'ended', 'cleanup']],
     ['second application', ['begun', 'ended']],
     ['second application with hooks', ['begun', 'hook', 'ended']],
@@ -147,6 +159,16 @@ describe('Without shutdown hooks, a signal', () => {
       const app = await interrupt(['PID 1', 'call']);
       app.endWork();
       expect([await app.child.exited, app.steps()]).toEqual([{ code: 143, signal: null }, ['begun', 'ended']]);
+    });
+
+    it('after a request that holds no lock yet', async () => {
+      const app = await start('PID 1');
+      const answer = fetch(`${app.url}/unlocked`).then((response) => response.text());
+      await app.child.waitForOutput('begun');
+      app.signal('SIGTERM');
+      await eventually(() => expect(fetch(`${app.url}/missing`)).rejects.toThrow());
+      app.endWork();
+      expect([await answer, await app.child.exited]).toEqual(['billed', { code: 143, signal: null }]);
     });
 
     it('before its first lock', async () => {
