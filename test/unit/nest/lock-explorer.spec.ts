@@ -269,11 +269,11 @@ describe('The application does not start', () => {
 
 describe('The warning about shared keys of scheduled methods', () => {
   abstract class SyncJob {
-    @Interval(1000)
+    @Timeout(60_000)
     @WithLock('sync')
     async run(): Promise<void> {}
 
-    @Interval(1000)
+    @Timeout(60_000)
     @WithLock('clean:{this.constructor.name}')
     async clean(): Promise<void> {}
   }
@@ -309,16 +309,12 @@ describe('The warning about shared keys of scheduled methods', () => {
 
   it('is logged when two classes inherit a scheduled method with the same key', async () => {
     await expect(warningsOf(SyncCustomers, SyncOrders, SyncInvoices)).resolves.toEqual([
-      expect.stringMatching(/^The scheduled methods SyncCustomers\.run and SyncOrders\.run share the lock key "sync"/),
+      expect.stringMatching(/share the lock key "sync".* SyncCustomers\.run or SyncOrders\.run is skipped/),
     ]);
   });
 
-  it('is logged when two scheduled methods have the same key', async () => {
-    await expect(warningsOf(Maintenance)).resolves.toEqual([
-      expect.stringMatching(
-        /^The scheduled methods Maintenance\.vacuum and Maintenance\.archive share the lock key "database"/,
-      ),
-    ]);
+  it('is not logged for intervals, which wait for each other', async () => {
+    await expect(warningsOf(Maintenance)).resolves.toEqual([]);
   });
 
   it('is not logged if each method says what happens while the key is taken', async () => {
@@ -345,7 +341,7 @@ describe('The warning about shared keys of scheduled methods', () => {
       @WithLock('stock')
       async rebuild(): Promise<void> {}
 
-      @Interval(60_000)
+      @Timeout(60_000)
       @WithLock('stock')
       async update(): Promise<void> {}
     }

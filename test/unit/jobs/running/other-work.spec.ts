@@ -210,6 +210,31 @@ describe('An `@Interval` job', () => {
     expect(starts).toEqual([50, 110, 170, 230, 290]);
   });
 
+  it('runs in each interval, although another job with its key is due at the same moments', async () => {
+    let sorts = 0;
+    const Sorter = jobClass('Stock.sort', [Interval(MINUTE_MS), WithLock('stock')], () => (sorts++, sleep(1000)));
+    await world.start([Sorter, job({}, Interval(MINUTE_MS))]);
+    await pass(3.5 * MINUTE_MS);
+    expect([sorts, starts.length, world.lines]).toEqual([3, 3, []]);
+  });
+
+  it.each<[WithLockDecoratorOptions, number[]]>([
+    [{}, [70]],
+    [{ onBusy: 'skip' }, []],
+    [{ wait: 0 }, []],
+  ])('waits behind other work on two instances, and runs once, unless it opts out: %j', async (options, expected) => {
+    await startTwo(options, Interval(MINUTE_MS));
+    holdKey(80_000);
+    await pass(100_000);
+    expect(starts).toEqual(expected);
+  });
+
+  it('is skipped behind its own run', async () => {
+    await startTwo({}, Interval(MINUTE_MS), () => sleep(80_000));
+    await pass(190_000);
+    expect(starts).toEqual([50, 170]);
+  });
+
   it('keeps its key with its own `minHold`', async () => {
     await world.start(job({ minHold: 30 }, Interval(MINUTE_MS)));
     await pass(80_000);
