@@ -5,19 +5,30 @@ export const LONGEST_KEY_BYTES = 512;
 const LONGEST_CHARACTER_BYTES = 3;
 const MOST_KEYS = 100;
 const LONE_SURROGATE = /\p{Surrogate}/u;
+/** A UUID, or an ObjectId of MongoDB. */
+const HEXADECIMAL_ID = /[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}|(?<![\da-f])[\da-f]{24}(?![\da-f])/gi;
+const SHORTEST_HEXADECIMAL_ID = 24;
+const UPPER_CASE_DIGIT = /[A-F]/;
+
+/** A database finds the same row for a UUID or an ObjectId in upper and lower case, so both need the same lock. */
+export function withLowerCaseIds(name: string): string {
+  if (name.length < SHORTEST_HEXADECIMAL_ID || !UPPER_CASE_DIGIT.test(name)) return name;
+  return name.replace(HEXADECIMAL_ID, (id) => id.toLowerCase());
+}
 
 /**
- * Returns the keys of one lock without duplicates, sorted, so that every process locks them in the same order.
+ * Returns the keys of one lock without duplicates, sorted, so that every process locks them in the same order. UUIDs and
+ * ObjectIds are in lower case.
  * @throws LockOptionsError for an invalid key, and for no keys or more than 100.
  */
 export function toKeys(keys: string | readonly string[]): readonly [string, ...string[]] {
-  if (typeof keys === 'string') return [checkKey(keys)];
+  if (typeof keys === 'string') return [withLowerCaseIds(checkKey(keys))];
   if (!Array.isArray(keys)) throw new LockOptionsError('lock key', keys, 'give a string or an array of strings.');
   if (keys.length === 0) throw new LockOptionsError('lock keys', keys, 'the list is empty; give at least one key.');
   const unique = new Set<string>();
   // A list may come from a request, so the check stops at the limit.
   for (const key of keys) {
-    unique.add(checkKey(key));
+    unique.add(withLowerCaseIds(checkKey(key)));
     if (unique.size <= MOST_KEYS) continue;
     const remedy =
       `at most ${MOST_KEYS} can be locked together. Work in batches of up to ${MOST_KEYS} keys, each under its own lock. ` +

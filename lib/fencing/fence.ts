@@ -1,4 +1,6 @@
 import { LockOptionsError, StaleTokenError } from '../common/errors.js';
+import { withLowerCaseIds } from '../common/lock-key.js';
+import { formerKeysOf } from '../locks/holding/reentrancy.js';
 import { Lock } from '../locks/lock.js';
 
 /** Identifies a guarded write: the resource that it changes, and the fencing token of its lock. */
@@ -38,7 +40,10 @@ export interface FenceOptions {
 
 /** A checked fence. */
 export interface Claim {
-  /** Sorted, because transactions that claim them in different orders could deadlock. */
+  /**
+   * Sorted, because transactions that claim them in different orders could deadlock. Their former spellings follow, so
+   * that the tokens stored under those still count, and a holder that still uses them is refused.
+   */
   readonly resources: readonly string[];
   readonly token: number;
   readonly schema: string | undefined;
@@ -51,7 +56,8 @@ export function toClaim(fence: FencingLock | ResourceAndToken | undefined, optio
     fence,
     "`{ resource, token }`, where `resource` names the protected data, such as 'invoice:42'",
   );
-  const resources = toResources(isLock(fence) ? fence.keys : fence!.resource);
+  const given = toResources(isLock(fence) ? fence.keys : fence!.resource);
+  const resources = [...new Set([...given.map(withLowerCaseIds).sort(), ...(formerKeysOf(fence) ?? given)])];
   return { resources, token, schema: options?.schema, lock: fence instanceof Lock ? fence : undefined };
 }
 

@@ -13,9 +13,10 @@ const BACKOFF = new Backoff(50, 1000);
 const RETRIES_PER_TTL = 20;
 const LONGEST_OVERLAP_MS = 1000;
 const OVERLAP_SHARE = 0.01;
+const ESCAPE = /%[\dA-F]{2}/;
 
 type Keys = StoredLock['keys'];
-type MarkSettings = Pick<LockSettings, 'ttlMs' | 'usesFirstKeyOnly'>;
+type MarkSettings = Pick<LockSettings, 'ttlMs' | 'usesFirstKeyOnly' | 'former'>;
 
 /**
  * Which named pieces of work are done: the option `once`.
@@ -27,8 +28,9 @@ type MarkSettings = Pick<LockSettings, 'ttlMs' | 'usesFirstKeyOnly'>;
  * - The plain mark has the name of the work. Without the others, it counts for all sets of keys.
  * - The exact mark names the work and all its keys.
  * - The mark `several` says that the plain mark comes from a lock on several keys, which has an exact one.
+ * - The mark `current spelling` tells the marks of a name with an escape from those that 0.9.5 has left for another name.
  *
- * A new plain mark must not count for other sets of keys. So one of the other two marks is written before it, and
+ * A new plain mark must not count for other sets of keys. So the exact mark or `several` is written before it, and
  * expires after it.
  */
 export class CompletedWork {
@@ -46,7 +48,7 @@ export class CompletedWork {
   async isDone(keys: Keys, work: string, settings: MarkSettings): Promise<boolean> {
     this.capabilities.require('marks');
     try {
-      return await withTimeout(this.#findMarks(keys, work, settings), settings.ttlMs, this.runtime.timers);
+      return await withTimeout(this.#findInBothSpellings(keys, work, settings), settings.ttlMs, this.runtime.timers);
     } catch (error) {
       throw toUnavailableError(keys[0], error);
     }
@@ -73,6 +75,23 @@ export class CompletedWork {
     }
   }
 
+  async #findInBothSpellings(keys: Keys, work: string, settings: MarkSettings): Promise<boolean> {
+    const { former } = settings;
+    if (!former) return this.#findMarks(keys, work, settings);
+    const [isDone, wasDone] = await Promise.all([
+      this.#findInSpelling(keys, work, settings, 'current'),
+      this.#findInSpelling(former.keys, former.once ?? work, settings, 'former'),
+    ]);
+    return isDone || wasDone;
+  }
+
+  async #findInSpelling(keys: Keys, work: string, settings: MarkSettings, spelling: 'current' | 'former'): Promise<boolean> {
+    const isDone = await this.#findMarks(keys, work, settings);
+    if (!isDone || !isAmbiguous(keys, work)) return isDone;
+    const isCurrent = await this.capabilities.require('marks').isDone(keys[0], markOf(work, 'current spelling'));
+    return isCurrent === (spelling === 'current');
+  }
+
   async #findMarks(keys: Keys, work: string, { usesFirstKeyOnly }: MarkSettings): Promise<boolean> {
     const has = (mark: string): Promise<boolean> => this.capabilities.require('marks').isDone(keys[0], mark);
     if (usesFirstKeyOnly) return has(work);
@@ -94,6 +113,10 @@ export class CompletedWork {
         .markDone(keys[0], owners?.[0] ?? owner, mark, settings.rememberForMs + extraMs);
     const writeWithAliases = (mark: string, extraMs = 0): Promise<boolean> =>
       allTrue([...(settings.aliases ?? []).map((alias) => write(alias)), write(mark, extraMs)]);
+    if (isAmbiguous(keys, work)) {
+      const names = [work, ...(settings.aliases ?? [])];
+      if (!(await allTrue(names.map((name) => write(markOf(name, 'current spelling'), ttlMs))))) return false;
+    }
     if (settings.usesFirstKeyOnly) return writeWithAliases(work);
     const exactMark = markOf(work, keys);
     const extraMs = keys.length === 1 ? overlapMs(settings.rememberForMs) : 0;
@@ -113,8 +136,13 @@ export class CompletedWork {
   }
 }
 
+/** Whether one call can have these names now, and another one has had them: `a%3Ab` has been the spelling of `a:b`. */
+function isAmbiguous(keys: Keys, work: string): boolean {
+  return ESCAPE.test(work) || keys.some((key) => ESCAPE.test(key));
+}
+
 /** Stays below the limit for names, and begins like the name of the work, because `inspect` can show it. */
-export function markOf(work: string, keys: Keys | 'several'): string {
+export function markOf(work: string, keys: Keys | 'several' | 'current spelling'): string {
   return `${[...work].slice(0, 64).join('')} #${hash('sha256', JSON.stringify([work, keys])).slice(0, 24)}`;
 }
 

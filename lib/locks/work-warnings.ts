@@ -8,24 +8,13 @@ import type { LockSettings } from './lock.options.js';
 
 export type Work = (lock: Lock) => unknown;
 
-/** What JavaScript writes for a value that identifies nothing. */
-const MISSING_VALUES: readonly RegExp[] = [
-  /undefined|Invalid Date|\[object \w+\]/,
-  // A random id can contain these letters, also between `-` and `_`.
-  /(?<![A-Za-z\d])NaN(?![\w-])/,
-  // A name such as `add-not-null` lacks nothing.
-  /(?<=^|:)null(?=$|:)/,
-];
-
 /** Warns of work that its lock doesn't protect as it seems to, once for each method or callback. It changes no result. */
 export class WorkWarnings {
   readonly #openTransaction: OncePerMethod;
-  readonly #missingId: OncePerMethod;
   #findCurrentTransactions: () => readonly ObservedTransaction[] = () => [];
 
   constructor(log: LockLog) {
     this.#openTransaction = new OncePerMethod(log);
-    this.#missingId = new OncePerMethod(log);
   }
 
   /** @param find returns the transactions of the running code, as `@Transactional()` begins them */
@@ -42,25 +31,6 @@ export class WorkWarnings {
     } catch {
       // The checks ask objects of other packages, whose errors must not fail work that has succeeded.
     }
-  }
-
-  /**
-   * Must be called when `once` skips a call. An optional part can be missing on purpose, so nothing is refused.
-   * @param work undefined for `acquire`
-   */
-  workSkipped(keys: readonly string[], settings: LockSettings, work: Work | undefined): void {
-    const { once, methodName, isScheduledRun, usesFirstKeyOnly } = settings;
-    // Only a run without its own `once` has that setting. Its time is its id, and all instances but one skip it.
-    const isNamedByTime = isScheduledRun && usesFirstKeyOnly !== undefined;
-    if (once === undefined || isNamedByTime) return;
-    const text = [...keys, once].find((each) => MISSING_VALUES.some((pattern) => pattern.test(each)));
-    if (text === undefined) return;
-    this.#missingId.warn(
-      methodName ?? (work && sourceOf(work)),
-      `\`once\` has skipped ${methodName ?? 'a call'}, but its ${text === once ? '`once` name' : 'key'} ${quote(text)} seems to lack an id. ` +
-        'If so, different work counts as one, and only the first call has run. Pass the id as text or a number, and check which work was skipped. ' +
-        'If the text is intended, keep it, because completed work would run again under another name.',
-    );
   }
 
   #isInTransaction({ call, claimedIn }: LockScope): boolean {

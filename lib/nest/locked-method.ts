@@ -1,4 +1,5 @@
 import type { WithLockOptions } from '../locks/lock.options.js';
+import type { Spelled } from './decorators/key-template.js';
 import type { MethodSettings } from './decorators/with-lock.options.js';
 import type { ResponseArgument } from './http/response-argument.js';
 
@@ -14,9 +15,9 @@ export interface LockedMethod extends MethodSettings {
   readonly wrapper: object;
   /** Whether the method is declared to return an Observable. Otherwise it returns a promise. */
   readonly returnsObservable: boolean;
-  readonly keysOf: (instance: unknown, args: unknown[]) => string | readonly string[];
+  readonly keysOf: (instance: unknown, args: unknown[]) => Spelled<string | readonly string[]>;
   /** Returns the name of the work: the option `once`. */
-  readonly workNameOf: ((instance: unknown, args: unknown[]) => string) | undefined;
+  readonly workNameOf: ((instance: unknown, args: unknown[]) => Spelled<string>) | undefined;
   /** As the decorator has received it. */
   readonly key: string | readonly string[] | ((...args: never) => unknown);
   /** As the decorator has received it. */

@@ -1,4 +1,5 @@
 import { StaleTokenError } from '../common/errors.js';
+import { withLowerCaseIds } from '../common/lock-key.js';
 import type { Claim } from '../fencing/fence.js';
 import { registerMock } from '../fencing/libraries/mock.js';
 
@@ -27,5 +28,5 @@ export function mockFences(db: object, tx: object = db): MockedFences {
     const stale = resources.find((resource) => claimedElsewhere.has(resource));
     if (stale !== undefined) throw new StaleTokenError(stale, token);
   });
-  return { claimElsewhere: (resource) => void claimedElsewhere.add(resource) };
+  return { claimElsewhere: (resource) => void claimedElsewhere.add(withLowerCaseIds(resource)) };
 }

@@ -35,9 +35,9 @@ export class FailedCalls {
   ) {}
 
   /** Whether this call has had a final error. Without its mark, only the record can say so. Never rejects. */
-  async hasFailed(key: string, failureMark: string): Promise<boolean> {
+  async hasFailed(key: string, failureMark: string, formerKey = key): Promise<boolean> {
     const failures = findFailedCalls(this.jobs.records.of(this.loop.own.job).record, this.loop.time);
-    return failures.some((call) => call.key === key) || this.#hasMark(key, failureMark);
+    return failures.some((call) => call.key === key || call.key === formerKey) || this.#hasMark(key, failureMark);
   }
 
   addCall(call: FinishedCall): void {

@@ -62,7 +62,7 @@ export class TickClaim implements Preparation {
     const { key } = lock;
     const mark = markName(`tick of ${toVariant(this.caller)}`, this.time);
     try {
-      if (!this.claimed.has(key) && (await hasMark(this.context, key, mark)))
+      if (!this.claimed.has(key) && (await hasMark(this.context, key, mark, lock.formerKeys?.[0])))
         throw new LockBusyError(key, undefined, 0, { claimedFor: new Date(this.time) });
       // The store can have the mark although it doesn't confirm it.
       this.claimed.add(key);

@@ -274,6 +274,10 @@ export class HeldLock extends Lock implements LivingLock {
     return this.#settings.label;
   }
 
+  get formerKeys(): readonly string[] | undefined {
+    return this.#settings.former?.keys;
+  }
+
   get autoRenew(): boolean {
     return this.#settings.autoRenew;
   }

@@ -99,6 +99,12 @@ export function isReleased(handle: Lock): boolean {
   return (handle instanceof HeldLock || handle instanceof ReentrantLock) && handle.isReleased;
 }
 
+/** Returns the keys that the lock of `handle` has had up to 0.9.5, if they differ. */
+export function formerKeysOf(handle: unknown): readonly string[] | undefined {
+  const lock = handle instanceof ReentrantLock ? handle.outer : handle;
+  return lock instanceof HeldLock ? lock.unwrap().formerKeys : undefined;
+}
+
 /** Whether `handle` still holds one of the keys that a call asks for. */
 export function holdsAnyOf(handle: Lock, keys: readonly string[], { slots }: LockSettings): boolean {
   const isRequested = (key: string): boolean => keys.includes(slots === undefined ? key : semaphoreOf(key));

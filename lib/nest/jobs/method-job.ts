@@ -2,8 +2,15 @@ import { toKeys } from '../../common/lock-key.js';
 import { toVariant, type JobDescription } from '../../jobs/job-identity.js';
 import { loopVariantOf, type Job, type Tick, type TickScope } from '../../jobs/job.js';
 import type { ScheduledJobs } from '../../jobs/scheduled-jobs.js';
+import { toFormerNames } from '../../locks/call-names.js';
 import { describeMethod, type LockedMethod } from '../locked-method.js';
 import { roleOf } from '../method-role.js';
+
+interface JobKeys {
+  readonly inLock: readonly string[];
+  /** Identify the job. They keep their former spelling, so that the job keeps its record. */
+  readonly inRecord: readonly string[];
+}
 
 /** For each instance and method: what its key function has returned, or null if that has changed. */
 const functionKeys = new WeakMap<object, Map<LockedMethod, string | null>>();
@@ -32,7 +39,7 @@ export function describeJob(method: LockedMethod, instance: object): JobDescript
   const keys =
     typeof method.key === 'function'
       ? [givenName ?? String(method.key)]
-      : (keysWithoutArguments(method, instance) ?? [method.key].flat());
+      : (keysWithoutArguments(method, instance)?.inRecord ?? [method.key].flat());
   return { method: describeMethod(instance, method.name), givenName, keys, schedule: schedule?.toString() };
 }
 
@@ -47,7 +54,7 @@ export function toJob(
   const { kind, isCalledByLoop, isWrapped, givenName } = roleOf(method);
   const job = {
     ...jobs.identify(describeJob(method, instance)),
-    key: keys?.[0],
+    key: keys?.inLock[0],
     ...(method.catchUp ?? { catchUpMs: undefined }),
     kind: kind!,
     givenName: givenName && toVariant(givenName),
@@ -59,7 +66,7 @@ export function toJob(
   };
   if (isCalledByLoop) return { ...job, variant: tick && loopVariantOf(tick) };
   if (typeof method.key !== 'function') return job;
-  const key = fixedResult(method, instance, keys?.join(' + '));
+  const key = fixedResult(method, instance, keys?.inRecord.join(' + '));
   return key === null ? { ...job, hasChangingKey: true } : { ...job, variant: toVariant(key) };
 }
 
@@ -72,9 +79,10 @@ function fixedResult(method: LockedMethod, instance: object, key: string | undef
 }
 
 /** Returns undefined if the keys depend on the call. */
-function keysWithoutArguments({ keysOf }: LockedMethod, instance: object): readonly string[] | undefined {
+function keysWithoutArguments({ keysOf }: LockedMethod, instance: object): JobKeys | undefined {
   try {
-    return toKeys(keysOf(instance, []));
+    const { name, former = name } = keysOf(instance, []);
+    return { inLock: toKeys(name), inRecord: toFormerNames(former, undefined).keys };
   } catch {
     return undefined;
   }

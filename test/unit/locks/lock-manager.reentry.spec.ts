@@ -266,7 +266,7 @@ describe('A call for the same key that the holder does not await', () => {
       await locks.acquire('a', SHARE),
       await locks.acquire('a', SHARE),
     ]);
-    const [first, second] = inner!;
+    const [first, second] = [inner![0]!, inner![1]!];
     await second.release();
     expect([first.held, await locks.isLocked('a')]).toEqual([true, true]);
     await first.release();

@@ -134,7 +134,7 @@ describe('@WithLock on a method that returns a promise', () => {
     await service.one('a:b');
     await service.two('z', 'a');
     await service.computed({ id: 5 });
-    expect(keys).toEqual([['user:a%3Ab'], ['account:a', 'account:z'], ['order:5']]);
+    expect(keys).toEqual([['user:a:b'], ['account:a', 'account:z'], ['order:5']]);
   });
 
   it('refuses text for a number that is not in its shortest form', async () => {
