@@ -6,6 +6,7 @@ import type { LockStore } from '../../../lib/stores/lock-store.js';
 import { connectPostgres } from '../../../lib/stores/postgres/connect-postgres.js';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
 import { checkContract } from '../../support/locks/contract-at-once.js';
+import { on } from '../../support/clients/on-redis.js';
 import { eventually } from '../../support/eventually.js';
 import { LEAST_RULES, setUser } from '../../support/servers/least-user.js';
 import { PgBouncer } from '../../support/servers/pgbouncer-server.js';
@@ -170,6 +171,8 @@ describe('A Redis user who may only access one namespace', () => {
   });
 
   it('can renew many locks at once', async () => {
+    // An earlier test has started the quarantine of this namespace.
+    await on(redis[0]!, (admin) => admin.flushall());
     const user = { username: 'billing', password: 'secret' };
     await setUser(redis[0]!, confined, user);
     const nodes = [{ host: '127.0.0.1', port: redis[0]!.port, ...user }];
@@ -198,7 +201,7 @@ describe('A Redis user who may only access one namespace', () => {
     await eventually(async () => expect(await admin.pubsub('CHANNELS')).toEqual(['lock:billing:{a}:free']));
     await eventually(async () => expect(await admin.exists('lock:billing:{a}:free')).toBe(1));
     expect((await admin.keys('*')).sort()).toEqual([
-      ...['lock:billing:marker', 'lock:billing:protocol'],
+      ...['lock:billing:marker', 'lock:billing:origin', 'lock:billing:protocol'],
       ...['lock:billing:{a}', 'lock:billing:{a}:fence', 'lock:billing:{a}:free'],
     ]);
     await lock.release();

@@ -20,7 +20,7 @@ import {
 const { lab, servers } = setUpRedisNodes();
 const NONE = [null, null, null];
 const MARKER = 'lock:marker';
-const PROTOCOL = 'lock:protocol';
+const PERMANENT = [MARKER, 'lock:origin', 'lock:protocol'];
 
 /** Locks the key on one node only, like a partial attempt of another process. */
 const occupy = (server: RedisServer, key: string): Promise<unknown> =>
@@ -231,7 +231,7 @@ describe('The data on the nodes', () => {
         expect(names).not.toContain(lockName(left));
         for (const name of names) {
           const pttl = await redis.pttl(name);
-          if (name === MARKER || name === PROTOCOL) expect(pttl).toBe(-1);
+          if (PERMANENT.includes(name)) expect(pttl).toBe(-1);
           else if (name.endsWith(':fence')) expect(pttl).toBeGreaterThan(FENCE_RETENTION_MS / 2);
           else expect(pttl).not.toBe(-1);
         }

@@ -195,7 +195,7 @@ describe('The first sign of an incident leads to its cause:', () => {
     const [instance] = await startInstances({ QUARANTINE: '30s' });
     await instance.editTicket(7);
     await Promise.all(nodes.map((node) => node.restart()));
-    const reason = `${TIME}.* ${PHRASES.startedWithoutData}`;
+    const reason = `${TIME}.* may have forgotten locks`;
     await eventually(async () => {
       expect((await instance.request('POST', '/tickets/8')).status).toBe(503);
       expect(instance.log).toMatch(new RegExp(`Lock "ticket:8" is unavailable: (.*${reason}){2}`));

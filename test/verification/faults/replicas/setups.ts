@@ -6,7 +6,7 @@ import type { PostgresOptions } from '../../../../lib/stores/postgres/index.js';
 import { connectPostgres } from '../../../../lib/stores/postgres/connect-postgres.js';
 import { connectRedis } from '../../../../lib/stores/redis/connect-redis.js';
 import type { RedisNodeEntry } from '../../../../lib/stores/redis/redis-client.js';
-import type { FaultName, Topology } from './topologies.js';
+import type { FaultName, Topology, TopologyName } from './topologies.js';
 import type { Kind } from './workload.js';
 
 /** How one application keeps its locks on a topology. Each has its own namespace, so all run through the same fault. */
@@ -15,6 +15,8 @@ export interface Setup {
   readonly kinds: readonly Kind[];
   /** Whether the setup promises one holder during a failover. All promise rising tokens. */
   readonly isExclusive: boolean;
+  /** Whether a promoted replica can lack completion markers. */
+  readonly losesMarkers?: true;
   /** Whether all calls are unavailable while the replica is missing. The other setups must grant locks then. */
   readonly stopsWithoutReplica?: true;
   open(role: 'holder' | 'competitor'): Promise<LockStore>;
@@ -39,7 +41,13 @@ const POSTGRES_TIMEOUTS = {
 } as const;
 
 /** @param id distinguishes the namespaces from those of other experiments */
-export function setupsOf({ address }: Topology, fault: FaultName, others: OtherServers, id: number): Setup[] {
+export function setupsOf(
+  topology: TopologyName,
+  { address }: Topology,
+  fault: FaultName,
+  others: OtherServers,
+  id: number,
+): Setup[] {
   const context = (name: string) => ({ ttlMs: 3000, log: () => undefined, namespace: `${name}-${id}` });
   const onRedis = (name: string, node: RedisNodeEntry, replicas: number) =>
     connectRedis({ nodes: [node], replicas, ...context(name) });
@@ -55,8 +63,10 @@ export function setupsOf({ address }: Topology, fault: FaultName, others: OtherS
   }
   if ('redis' in address) {
     const { redis } = address;
+    // A Cluster has no quarantine, and no quarantine reaches an old primary.
+    const isExclusive = topology !== 'Cluster' && fault !== 'an old primary that keeps writing';
     return [
-      { name: 'default', kinds: ALL, isExclusive: false, open: () => onRedis('default', redis(), 0) },
+      { name: 'default', kinds: ALL, isExclusive, losesMarkers: true, open: () => onRedis('default', redis(), 0) },
       {
         name: '`replicas: 1`',
         kinds: ALL,
