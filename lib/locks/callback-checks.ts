@@ -18,7 +18,7 @@ export function refuseOptionsAfterCallback(argument: unknown): void {
 export function refuseLazyResult({ call, handle, lock }: LockScope, result: unknown): void {
   // The decorator checks its own results. The key of a re-entered or transferred lock stays taken.
   if (call || handle !== lock || lock.isTransferred || !isInspectable(result)) return;
-  const isObservable = definesMethods(result, ['lift', 'subscribe']) && !isSubject(result);
+  const isObservable = definesMethods(result, ['lift', 'subscribe']) && !isHot(result);
   if (!isObservable && !types.isGeneratorObject(result)) return;
   const problem = `The callback of withLock() has returned ${isObservable ? 'an Observable' : 'a generator'}, whose work would run without the lock`;
   const remedy = isObservable
@@ -27,9 +27,13 @@ export function refuseLazyResult({ call, handle, lock }: LockScope, result: unkn
   throw new LockOptionsError('work', result, remedy, problem);
 }
 
-/** Subscribing to a Subject starts no work, also through `asObservable()`. An operator of `pipe` can start some. */
-function isSubject(observable: object): boolean {
+/**
+ * Subscribing starts no work for a Subject, also through `asObservable()`, and for a connectable Observable, such as that
+ * of `ClientProxy.emit()`. An operator of `pipe` can start some.
+ */
+function isHot(observable: object): boolean {
   if (readValue(observable, 'operator')) return false;
+  if (definesMethods(observable, ['connect'])) return true;
   const source = readValue(observable, 'source');
-  return isInspectable(source) ? isSubject(source) : definesMethods(observable, ['next', 'complete']);
+  return isInspectable(source) ? isHot(source) : definesMethods(observable, ['next', 'complete']);
 }

@@ -3,7 +3,7 @@ import { Get } from '@nestjs/common';
 import { LockOptionsError, WithLock } from 'nestjs-fenced-lock';
 import { withLocks } from 'nestjs-fenced-lock/testing';
 import { Readable } from 'node:stream';
-import { defer, isObservable, lastValueFrom, map, of, Subject } from 'rxjs';
+import { connectable, defer, isObservable, lastValueFrom, map, of, Subject } from 'rxjs';
 import { manualLocks } from '../../support/locks/manual-locks.js';
 
 describe('An argument after the callback of withLock', () => {
@@ -58,6 +58,7 @@ describe('A callback of withLock that returns work for later', () => {
     const results = [
       new Subject(),
       new Subject().asObservable(),
+      connectable(of(1)), // As from `ClientProxy.emit()`.
       Readable.from([]),
       [1].values(),
       { subscribe() {} },
