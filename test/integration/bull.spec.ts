@@ -19,6 +19,16 @@ class Bills {
     return this.inner();
   }
 
+  @Process('later')
+  laterWithoutLock(_job: Job, done: DoneCallback): void {
+    setImmediate(() => void this.later().then((result) => done(null, result), done));
+  }
+
+  @WithLock('later')
+  async later(): Promise<string> {
+    return 'later';
+  }
+
   @WithLock('inner')
   async inner(): Promise<string> {
     return 'inner';
@@ -80,7 +90,7 @@ describe('A locked processor of @nestjs/bull', () => {
     await expect(run(name)).resolves.toBe(result);
   });
 
-  it.each(['plain', 'second', 'callback', 'inner'])('waits while the key is busy: %s', async (name) => {
+  it.each(['plain', 'second', 'callback', 'inner', 'later'])('waits while the key is busy: %s', async (name) => {
     const lock = await new LockManager(store).acquire(name);
     const waiting = new Promise((resolve) => app.get(LockManager).on('waiting', resolve));
     const finished = run(name, { id: 1 });

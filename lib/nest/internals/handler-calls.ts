@@ -1,3 +1,4 @@
+import { promisify } from 'node:util';
 import { describeMethod } from '../locked-method.js';
 import { instancesOf, type NestModule } from './container.js';
 import { isEventEmitterModule } from './listeners.js';
@@ -33,16 +34,21 @@ export function wrapListeners(modules: Iterable<NestModule>, run: RunHandler): v
 interface EventBus {
   /** Only sagas use it. */
   commandBus: { execute: Handler };
+  /** Creates the request-scoped handlers. */
+  moduleRef: { resolve(...args: unknown[]): Promise<object> };
   readonly registerSagas: unknown;
   /** Gets the wrapper of the provider, or before version 11 its instance. */
   bind(handler: { readonly instance?: object }, ...others: unknown[]): unknown;
 }
 
-/** For `@EventsHandler` classes that are not request-scoped, and for the commands of sagas. Call it before the bootstrap. */
+/** For `@EventsHandler` classes, and for the commands of sagas. Call it before the bootstrap. */
 export function wrapEventBuses(modules: Iterable<NestModule>, run: RunHandler): void {
   const instances = instancesOf([...modules].filter(({ metatype }) => metatype.name === 'CqrsModule'));
-  for (const bus of instances.filter(hasMembers<EventBus>('commandBus', 'registerSagas', 'bind'))) {
+  for (const bus of instances.filter(hasMembers<EventBus>('commandBus', 'moduleRef', 'registerSagas', 'bind'))) {
     const bind = bus.bind.bind(bus);
+    const { moduleRef } = bus;
+    const resolve: Handler = async (...args) => withWrappedMethod(await moduleRef.resolve(...args), 'handle', run);
+    bus.moduleRef = withMethod(moduleRef, 'resolve', resolve);
     bus.commandBus = withWrappedMethod(bus.commandBus, 'execute', (_, ...call) => run(() => 'a saga', ...call));
     bus.bind = (handler, ...others) => {
       if ('handle' in handler) return bind(withWrappedMethod(handler, 'handle', run), ...others);
@@ -64,11 +70,15 @@ export function wrapBullProcessors(modules: Iterable<NestModule>, run: RunHandle
     const handleProcessor = explorer.handleProcessor.bind(explorer);
     explorer.handleProcessor = (instance, name, queue, ...others) => {
       const nameOf = (): string => describeMethod(instance, name);
+      const apply = (processor: Handler, self: unknown, [job, done]: unknown[]): unknown => {
+        if (typeof done !== 'function') return run(nameOf, [job], () => processor.call(self, job));
+        // Such a job lasts until its processor calls back.
+        const ended = run(nameOf, [job], promisify(processor.bind(self, job))) as Promise<unknown>;
+        return void ended.then((result) => done(null, result), done as Handler);
+      };
       // A Proxy keeps `length`, by which Bull decides whether the processor gets a callback.
       const wrap = (argument: unknown): unknown =>
-        typeof argument === 'function'
-          ? new Proxy(argument, { apply: (...call) => run(nameOf, call[2], () => Reflect.apply(...call)) })
-          : argument;
+        typeof argument === 'function' ? new Proxy(argument as Handler, { apply }) : argument;
       const process: Handler = (...args) => queue.process(...args.map(wrap));
       return handleProcessor(instance, name, withMethod(queue, 'process', process), ...others);
     };
