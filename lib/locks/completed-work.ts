@@ -85,7 +85,12 @@ export class CompletedWork {
     return isDone || wasDone;
   }
 
-  async #findInSpelling(keys: Keys, work: string, settings: MarkSettings, spelling: 'current' | 'former'): Promise<boolean> {
+  async #findInSpelling(
+    keys: Keys,
+    work: string,
+    settings: MarkSettings,
+    spelling: 'current' | 'former',
+  ): Promise<boolean> {
     const isDone = await this.#findMarks(keys, work, settings);
     if (!isDone || !isAmbiguous(keys, work)) return isDone;
     const isCurrent = await this.capabilities.require('marks').isDone(keys[0], markOf(work, 'current spelling'));

@@ -1,8 +1,18 @@
 import { types } from 'node:util';
 import { definesMethods, isInspectable, readValue } from '../../common/passive-reading.js';
-import type { ObservedTransaction } from '../../locks/holding/lock-scope.js';
+import type { ObservedTransaction } from '../../locks/transactions/transaction-watch.js';
+import {
+  providedTransactions,
+  watchKnex,
+  watchKysely,
+  watchMysql,
+  watchPg,
+  watchPrisma,
+  watchSequelize,
+  watchTypeOrm,
+} from './transaction-ends.js';
 
-/** Finds the transaction of one kind of object. It changes nothing, and sends no statement. */
+/** Finds the transaction of one kind of object. Only `watch` changes an object. */
 interface Reader {
   /** They identify the object. One is not enough, because a payment service can have `getTransactionStatus` too. */
   readonly methods: readonly [string, string];
@@ -38,12 +48,32 @@ interface KnexTransaction {
   isCompleted(): boolean;
 }
 
+interface PgClient {
+  /** The native client has none. */
+  readonly connection?: object;
+  getTransactionStatus(): string | null;
+}
+
+interface SequelizeTransaction {
+  readonly sequelize?: object;
+  readonly parent?: SequelizeTransaction;
+  readonly finished?: string;
+}
+
+interface DrizzleTransaction {
+  readonly session?: { readonly client?: { readonly connection?: object } };
+  readonly resultKind?: string;
+}
+
 interface Kysely {
   readonly isTransaction: boolean;
   /** Only a transaction of `startTransaction()` has these two. */
   readonly isCommitted?: boolean;
   readonly isRolledBack?: boolean;
 }
+
+/** A transaction whose library shows neither its state nor its end. */
+export const UNSEEN: ObservedTransaction = { state: () => 'unknown' };
 
 const clsTransactionHost: Reader = {
   methods: ['withoutTransaction', 'isTransactionActive'],
@@ -70,7 +100,7 @@ const typeOrmQueryRunner: Reader = {
     // With SQLite, all requests share one runner, so its transaction can be a later one.
     const isShared = /sqlite|sqljs/.test(dataSourceOf(runner).options.type);
     const activeState = isShared ? 'unknown' : 'open';
-    return { id: runner, state: () => (runner.isTransactionActive ? activeState : 'ended') };
+    return { state: () => (runner.isTransactionActive ? activeState : 'ended'), watch: () => watchTypeOrm(runner) };
   },
 };
 
@@ -84,10 +114,10 @@ const mikroOrmManager: Reader = {
 
 const pgClient: Reader = {
   methods: ['escapeIdentifier', 'getTransactionStatus'],
-  read: (client: { getTransactionStatus(): string | null }) => ({
-    id: client,
+  read: (client: PgClient) => ({
     // The next request gets the same client from the pool, so its transaction can be a later one.
-    state: () => (client.getTransactionStatus() === 'T' ? 'unknown' : 'ended'),
+    state: () => (['T', 'E'].includes(client.getTransactionStatus() ?? '') ? 'unknown' : 'ended'),
+    watch: client.connection && (() => watchPg(client)),
   }),
 };
 
@@ -95,8 +125,9 @@ const knexTransaction: Reader = {
   methods: ['queryBuilder', 'isCompleted'],
   read(trx: KnexTransaction) {
     // A savepoint commits with its parent.
-    if (trx.parentTransaction) return knexTransaction.read(trx.parentTransaction);
-    return { id: trx, state: () => (trx.isCompleted() ? 'ended' : 'open') };
+    let outermost = trx;
+    while (outermost.parentTransaction) outermost = outermost.parentTransaction;
+    return { state: () => (outermost.isCompleted() ? 'ended' : 'open'), watch: () => watchKnex(trx) };
   },
 };
 
@@ -104,21 +135,36 @@ const kysely: Reader = {
   methods: ['selectFrom', 'withoutPlugins'],
   read(db: Kysely) {
     if (!db.isTransaction) return undefined;
-    if (db.isCommitted === undefined) return withUnknownState(db);
-    return { id: db, state: () => (db.isCommitted || db.isRolledBack ? 'ended' : 'open') };
+    return { state: () => (db.isCommitted || db.isRolledBack ? 'ended' : 'unknown'), watch: () => watchKysely(db) };
   },
 };
 
 const sequelizeTransaction: Reader = {
   methods: ['afterCommit', 'rollback'],
-  read: (transaction: { readonly finished?: string }) => ({
-    id: transaction,
+  read(transaction: SequelizeTransaction) {
+    // A stand-in of a test never ends.
+    if (!transaction.sequelize) return undefined;
+    let outermost = transaction;
+    while (outermost.parent) outermost = outermost.parent;
     // The types of Sequelize lack `finished`, so its absence proves nothing.
-    state: () => (transaction.finished ? 'ended' : 'unknown'),
-  }),
+    return { state: () => (outermost.finished ? 'ended' : 'unknown'), watch: () => watchSequelize(transaction) };
+  },
 };
 
-const drizzleTransaction: Reader = { methods: ['$with', 'rollback'], read: withUnknownState };
+const drizzleTransaction: Reader = {
+  methods: ['$with', 'rollback'],
+  read(tx: DrizzleTransaction) {
+    // A synchronous transaction has committed before locked work begins.
+    if (!tx.session || tx.resultKind === 'sync') return undefined;
+    const { client } = tx.session;
+    const defines = (...names: string[]): boolean => isInspectable(client) && definesMethods(client, names);
+    if (defines(...pgClient.methods)) return pgClient.read(client!);
+    const provided = readProvided(tx);
+    if (provided) return provided;
+    if (defines('escapeIdentifier', 'query') && client!.connection) return { ...UNSEEN, watch: () => watchPg(client) };
+    return defines('beginTransaction', 'query') ? { ...UNSEEN, watch: () => watchMysql(client) } : UNSEEN;
+  },
+};
 
 /** Their objects know the transaction of the running code, as `@Transactional()` begins it. */
 const CONTEXT_READERS: readonly Reader[] = [clsTransactionHost, typeOrmDataSource, typeOrmManager, mikroOrmManager];
@@ -134,7 +180,7 @@ const READERS: readonly Reader[] = [
 
 /** Returns the transaction of any object. It runs no getter or method of an object that it doesn't recognize. */
 export function readTransaction(value: object): ObservedTransaction | undefined {
-  if (!isInspectable(value)) return isPrismaTransaction(value) ? withUnknownState(value) : undefined;
+  if (!isInspectable(value)) return isPrismaTransaction(value) ? readPrisma(value) : undefined;
   const reader = findReader(READERS, value);
   if (reader) return reader.read(value);
   // In TypeORM, a repository of a transaction and the event of a subscriber have the runner.
@@ -144,7 +190,7 @@ export function readTransaction(value: object): ObservedTransaction | undefined 
 
 /** For an object that is known to stand for a transaction, even if its library is unknown. */
 export function readKnownTransaction(tx: object): ObservedTransaction {
-  return findContextReader(tx)?.read(tx) ?? readTransaction(tx) ?? withUnknownState(tx);
+  return findContextReader(tx)?.read(tx) ?? readTransaction(tx) ?? readProvided(tx) ?? UNSEEN;
 }
 
 /** Looks only at the class, because the `instrument` of an application puts each provider into a Proxy. */
@@ -153,8 +199,15 @@ export function findContextReader(provider: object): Reader | undefined {
   return isInspectable(prototype) ? findReader(CONTEXT_READERS, prototype) : undefined;
 }
 
-export function withUnknownState(tx: object): ObservedTransaction {
-  return { id: tx, state: () => 'unknown' };
+function readProvided(tx: object): ObservedTransaction | undefined {
+  const watch = providedTransactions.get(tx);
+  return watch && { state: () => (watch.isOpen ? 'open' : 'ended'), watch: () => watch };
+}
+
+/** A deep mock is a Proxy too, but has no version. */
+function readPrisma(tx: { readonly _clientVersion?: unknown }): ObservedTransaction | undefined {
+  if (typeof tx._clientVersion !== 'string') return undefined;
+  return readProvided(tx) ?? { ...UNSEEN, watch: () => watchPrisma(tx) };
 }
 
 function findReader(readers: readonly Reader[], object: object): Reader | undefined {

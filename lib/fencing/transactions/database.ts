@@ -33,6 +33,8 @@ export interface Failure {
 export interface Guard {
   /** What the work gets. */
   readonly tx: object;
+  /** The connection of the driver, if the library shows it. */
+  readonly driverConnection?: unknown;
   /** Returns a text that is equal for all connections to this database, or undefined if a claim never waits. */
   identify(): Promise<string | undefined>;
   /** @param idleLimit given with the first claim, from which on the transaction blocks later holders */

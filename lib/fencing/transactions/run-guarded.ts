@@ -2,7 +2,7 @@ import { LockOptionsError } from '../../common/errors.js';
 import { pauseAfterConflict } from '../claim-conflicts.js';
 import { hasCode, MYSQL_ROLLBACKS } from '../database-errors.js';
 import { findLibrary } from '../libraries/index.js';
-import { noteClaim, observeGuarded, OWN_TRANSACTION } from '../observed-transactions.js';
+import { noteClaim } from '../observed-transactions.js';
 import { FailedCommit, type Database } from './database.js';
 import {
   cannotJoin,
@@ -56,7 +56,7 @@ export async function runGuarded(db: any, request: Request): Promise<unknown> {
 }
 
 function join(transaction: GuardedTransaction, request: Request): Promise<unknown> {
-  noteClaim(request.claim, observeGuarded(transaction));
+  noteClaim(request.claim, transaction.observed);
   return transaction.join(request);
 }
 
@@ -87,11 +87,12 @@ async function runNew(database: Database, request: Request): Promise<unknown> {
       'or call `claimFence` in that transaction, before the first read.';
     throw new LockOptionsError('db', 'in a transaction', remedy);
   }
-  noteClaim(request.claim, OWN_TRANSACTION);
+  noteClaim(request.claim, 'own');
   const outerCalls = openCalls();
   for (let conflicts = 0; ; conflicts++) {
     let transaction: GuardedTransaction | undefined;
     let running: Promise<unknown> | undefined;
+    let hasCommitted = false;
     let end!: () => void;
     const ended = new Promise<void>((resolve) => (end = resolve));
     try {
@@ -102,8 +103,10 @@ async function runNew(database: Database, request: Request): Promise<unknown> {
         await (running = transaction.run(outerCalls));
       }, request.libraryOptions);
       // Some libraries resolve at once if the work rolls back, and this rejects then.
-      if (running) return await running;
-      throw new LockOptionsError('db', database.handle, 'its transaction has not run the callback.');
+      if (!running) throw new LockOptionsError('db', database.handle, 'its transaction has not run the callback.');
+      const result = await running;
+      hasCommitted = true;
+      return result;
     } catch (libraryError) {
       // The caller releases its lock next, so the work must have ended, even if the library has given up earlier. Its
       // error comes first, because a failed rollback must not hide it.
@@ -116,6 +119,7 @@ async function runNew(database: Database, request: Request): Promise<unknown> {
       if (!isRepeatable || conflicts === MOST_CONFLICTS) throw error;
     } finally {
       end();
+      await transaction?.libraryEnded(hasCommitted);
     }
     await pauseAfterConflict(request.claim, conflicts);
   }

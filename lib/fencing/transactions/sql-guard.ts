@@ -58,6 +58,7 @@ export interface SqlGuardOptions {
 
 /** Guards a transaction in an SQL database. */
 export class SqlGuard implements Guard {
+  readonly driverConnection: unknown;
   readonly tx: object;
   protected readonly gate: StatementGate;
   #mark: Mark | undefined;
@@ -66,6 +67,7 @@ export class SqlGuard implements Guard {
   constructor(private readonly options: SqlGuardOptions) {
     const { session, rollbackCodes, probe = probeOf(session) } = options;
     this.gate = new StatementGate(session.dialect, rollbackCodes, probe);
+    this.driverConnection = options.connection;
     this.gate.watch(options.connection);
     this.tx = options.connect(this.gate);
   }

@@ -3,9 +3,11 @@ import { AsyncVariable } from '../../common/async-variable.js';
 import { LockBusyError, LockShutdownError, type LockError } from '../../common/errors.js';
 import type { Runtime } from '../../common/runtime.js';
 import type { HeldLock } from '../holding/held-lock.js';
-import { findScope, type ObservedTransaction } from '../holding/lock-scope.js';
+import { findScope } from '../holding/lock-scope.js';
 import { isReleased } from '../holding/reentrancy.js';
 import type { LockSettings } from '../lock.options.js';
+import { isOpen, type OpenTransactions } from '../transactions/open-transactions.js';
+import type { ObservedTransaction } from '../transactions/transaction-watch.js';
 import type { Keys } from './acquirer.js';
 import type { Waiters } from './waiters.js';
 
@@ -40,22 +42,13 @@ export function currentHandling(): Handling | undefined {
 export class DefaultWaits {
   /** The locks that handlers have taken. No async context shows who has one from `acquire`. */
   readonly handlingOfLock = new WeakMap<HeldLock, Handling>();
-  #findTransactions: () => readonly ObservedTransaction[] = () => [];
 
   constructor(
     readonly runtime: Runtime,
     readonly waiters: Pick<Waiters, 'lastFailureOf'>,
     readonly heldLocks: Iterable<HeldLock>,
+    readonly transactions: Pick<OpenTransactions, 'findCurrent'>,
   ) {}
-
-  /** @param find returns the transactions of the running code, as `@Transactional()` begins them */
-  watchTransactions(find: () => readonly ObservedTransaction[]): void {
-    this.#findTransactions = find;
-  }
-
-  findTransactions(): readonly ObservedTransaction[] {
-    return this.#findTransactions();
-  }
 
   /**
    * Returns undefined outside of a handler, and for the calls that have their own rules for waiting.
@@ -130,21 +123,12 @@ export class HandlerCall {
     const fromAcquire = [...waits.heldLocks].filter((lock) => !lock.hasScope && !lock.isElection && !lock.loss);
     if (fromAcquire.some(mayBelongToCaller)) return true;
     const ofArguments = this.settings.findTransactions?.() ?? [];
-    return [...waits.findTransactions(), ...handling.findTransactions(), ...ofArguments].some(isOpen);
+    return [...waits.transactions.findCurrent(), ...handling.findTransactions(), ...ofArguments].some(isOpen);
   }
 
   #timeOut(waitedMs: number): void {
     const failure = this.keys.map((key) => this.waits.waiters.lastFailureOf(key)).find(Boolean);
     this.#timeout = failure?.error(waitedMs) ?? new LockBusyError(this.keys[0], undefined, waitedMs);
     this.stop(this.#timeout);
-  }
-}
-
-/** This runs in a timer, where an error of a database library would end the process. */
-function isOpen(transaction: { state(): string }): boolean {
-  try {
-    return transaction.state() !== 'ended';
-  } catch {
-    return false;
   }
 }

@@ -241,9 +241,9 @@ export class HeldLock extends Lock implements LivingLock {
     this.#life.interrupt();
   }
 
-  /** Sets the one listener for the loss. Unlike with `signal`, a shutdown does not assume that the work learns of it. */
-  watchLoss(listener: () => void): void {
-    this.#life.watchLoss(listener);
+  /** Returns a function that removes `listener`. Unlike with `signal`, a shutdown does not assume that the work knows. */
+  watchLoss(listener: () => void): () => void {
+    return this.#life.watchLoss(listener);
   }
 
   /** After a shutdown has ended the lock, its key is still renewed until the release, or until this call. */

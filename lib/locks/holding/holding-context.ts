@@ -1,6 +1,6 @@
 import type { LockLostError } from '../../common/errors.js';
 import type { Clock } from '../../common/runtime.js';
-import type { StoreClient } from './store-client.js';
+import type { LockClient } from './store-client.js';
 import type { Watchdog } from './watchdog.js';
 
 /** Is notified about what happens to held locks. */
@@ -22,7 +22,7 @@ export interface HeldLockListener<Held> {
 
 /** What the parts of all held locks of a manager share. */
 export interface HoldingContext<Held> {
-  readonly client: StoreClient;
+  readonly client: LockClient;
   readonly watchdog: Watchdog;
   readonly clock: Clock;
   readonly listener: HeldLockListener<Held>;

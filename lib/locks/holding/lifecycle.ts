@@ -66,7 +66,7 @@ export class Lifecycle<Held extends LivingLock> implements LockEnder {
   #state = HELD;
   #abortController: AbortController | undefined = undefined;
   #receiver: LockReceiver | undefined = undefined;
-  #onLost: (() => void) | undefined = undefined;
+  #lossListeners: Set<() => void> | undefined = undefined;
   #stopWatchingLoss: (() => void) | undefined = undefined;
 
   constructor(
@@ -126,14 +126,15 @@ export class Lifecycle<Held extends LivingLock> implements LockEnder {
     this.#state = { name: 'lost', loss, endedAt: clock.monotonic(), retention };
     this.stopWatching();
     listener.onEnded(this.lock, loss);
-    this.#onLost?.();
+    this.#lossListeners?.forEach((onLost) => onLost());
     this.#abortController?.abort(loss);
     if (reason === 'shutdown') this.#receiver?.lockStopped();
     else this.settle();
   }
 
-  watchLoss(listener: () => void): void {
-    this.#onLost = listener;
+  watchLoss(listener: () => void): () => void {
+    const listeners = (this.#lossListeners ??= new Set()).add(listener);
+    return () => void listeners.delete(listener);
   }
 
   stopRetainingKey(): void {

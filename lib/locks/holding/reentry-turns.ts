@@ -18,7 +18,7 @@ interface Request {
 
 interface Turn extends Request {
   readonly id: number;
-  readonly handle: Lock;
+  readonly handle: object;
 }
 
 /** Waiting calls with the same request. If the first one can't begin, none can. */
@@ -44,10 +44,10 @@ export function turnsOf(lock: Lock, runtime: Runtime): ReentryTurns {
 
 /** Lets the calls that share one lock exclude each other, as their own locks would. */
 export class ReentryTurns {
-  readonly #running = new Map<Lock, Turn>();
+  readonly #running = new Map<object, Turn>();
   readonly #lines = new Map<string, Line>();
   /** The running calls whose caller has their handle. Calls that start together with one are not inside of it. */
-  readonly #delivered = new WeakSet<Lock>();
+  readonly #delivered = new WeakSet<object>();
   #lastId = 0;
   #lastEndAt = Number.NEGATIVE_INFINITY;
 
@@ -57,7 +57,7 @@ export class ReentryTurns {
    * Resolves when the call has its turn. Must be called in the async context of the call.
    * @throws LockReentryError if the calls wait for each other, or seem to; the reason of an aborted `signal`
    */
-  async take(handle: Lock, keys: readonly string[], settings: LockSettings): Promise<void> {
+  async take(handle: object, keys: readonly string[], settings: LockSettings): Promise<void> {
     const around = [...scopesOf(currentLink()).map((scope) => scope.handle), ...(acquiredHandles.getStore() ?? [])];
     const outer = around.flatMap((each) => (this.#delivered.has(each) && this.#running.get(each)) || []);
     const turn: Turn = { id: ++this.#lastId, handle, keys, isShared: settings.mode === 'shared', outer };
@@ -73,7 +73,7 @@ export class ReentryTurns {
     this.#delivered.add(handle);
   }
 
-  end(handle: Lock): void {
+  end(handle: object): void {
     if (!this.#running.delete(handle)) return;
     this.#lastEndAt = this.runtime.clock.monotonic();
     const firstId = ({ calls }: Line): number => calls.keys().next().value!.id;

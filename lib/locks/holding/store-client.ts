@@ -20,6 +20,9 @@ export function methodsFor(store: LockStore, { mode }: Pick<StoredLock, 'mode'>)
   return mode === 'shared' ? store.shared! : store;
 }
 
+/** What a held lock needs from its store. */
+export type LockClient = Pick<StoreClient, 'onLoss' | 'sessionRemainingMs' | 'renew' | 'renewAlone' | 'release'>;
+
 /** Sends requests for held locks to the store. A lock over several keys needs one request for each key. */
 export class StoreClient {
   /** While a batch is collected: its renewals, by ttl. */

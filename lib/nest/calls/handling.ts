@@ -1,10 +1,9 @@
 import type { LockShutdownError } from '../../common/errors.js';
 import { isInspectable, readValue } from '../../common/passive-reading.js';
-import { findInArguments, observeGuarded } from '../../fencing/observed-transactions.js';
-import { openCalls } from '../../fencing/transactions/guarded-transaction.js';
+import { findInArguments } from '../../fencing/observed-transactions.js';
 import { runInHandling, type Handling } from '../../locks/acquiring/default-wait.js';
-import type { ObservedTransaction } from '../../locks/holding/lock-scope.js';
 import type { LockSettings } from '../../locks/lock.options.js';
+import type { ObservedTransaction } from '../../locks/transactions/transaction-watch.js';
 
 type Traits = Partial<Pick<Handling, 'waits' | 'mayBeAwaited' | 'onRefused' | 'onAbandoned'>>;
 
@@ -63,8 +62,7 @@ export class HandlerRun implements Handling {
   /** An event often carries the transaction of its sender: `emitAsync('paid', { order, manager })`. */
   findTransactions(): readonly ObservedTransaction[] {
     const args = this.#args ?? [];
-    const guarded = openCalls().map(({ transaction }) => observeGuarded(transaction));
-    return [...guarded, ...findInArguments([...args, ...args.flatMap(fieldsOf)])];
+    return findInArguments([...args, ...args.flatMap(fieldsOf)]);
   }
 }
 

@@ -1,7 +1,6 @@
 import { AsyncResource } from 'node:async_hooks';
 import { formatDuration } from '../../common/format-duration.js';
 import { systemRuntime } from '../../common/runtime.js';
-import { OWN_TRANSACTION } from '../../fencing/observed-transactions.js';
 import { leaveUndone } from '../../locks/holding/held-lock.js';
 import { LockLoan, type LoanOffer } from '../../locks/holding/lock-loan.js';
 import { currentLink, runInScope, type Link } from '../../locks/holding/lock-scope.js';
@@ -153,8 +152,8 @@ class RouteLock {
       const resume = (next?: Run): void => {
         removeLimit();
         chain.loan.close(offer);
-        // Not each library tells that the transaction of an interceptor has ended, which would cause a false warning.
-        offer.scope.claimedIn = OWN_TRANSACTION;
+        // The transaction of an interceptor has ended, so the outcome of the last run decides about the marker.
+        offer.scope.claim = 'own';
         this.#state = next ? { name: 'working' } : { name: 'releasing', outcome };
         this.#run = next ?? this.#run;
         resolve();

@@ -5,10 +5,9 @@ import { allIfThorough } from '../../support/thorough.mjs';
 import { installLatestLibraries, installLibraries } from './application.js';
 import type * as Programs from './open-transactions.js';
 
-/** These libraries say whether a transaction has ended. */
-const WITH_STATE = ['the driver', 'TypeORM', 'MikroORM', 'Knex', 'Sequelize'];
-/** More than a pool has connections. */
-const PARALLEL_CALLS = 12;
+const LIBRARIES = ['the driver', 'TypeORM', 'MikroORM', 'Knex', 'Sequelize', 'Kysely', 'Drizzle', 'Prisma'];
+/** Twice as many as a pool has connections. */
+const PARALLEL_CALLS = 20;
 
 let database: PostgresFixture;
 
@@ -21,62 +20,79 @@ afterAll(() => database.stop());
 const programs = inPlainNode<typeof Programs>(new URL('./open-transactions.ts', import.meta.url));
 
 function testLibrary(versions: string, library: string, kind: Parameters<typeof Programs.open>[3]): void {
-  const passesArgument = kind === 'argument';
-
   beforeAll(async () => {
     const load = await (versions === 'latest' ? installLatestLibraries() : installLibraries(versions));
     await programs('open', load.resolve('./package.json'), library, database.server.url, kind);
   });
   afterAll(() => programs('close'));
 
-  it('causes a warning, which a claim prevents only without `once`', async () => {
-    expect(await programs('callInTransaction', passesArgument)).toEqual({
-      plain: 1,
-      claim: 0,
-      once: 1,
-      onceWithClaim: 1,
-    });
+  it('keeps the key until the commit', async () => {
+    expect(await programs('readKey')).toEqual([true, false]);
   });
 
-  it('causes none, and loses no update, if it begins under the lock', async () => {
-    await database.pool.query('UPDATE counter SET total = 0');
-    expect(await programs('lockFirst', PARALLEL_CALLS)).toBe(0);
-    expect((await database.pool.query('SELECT total FROM counter')).rows).toEqual([{ total: PARALLEL_CALLS }]);
+  it('loses no update with more calls than connections', async () => {
+    await programs('addInTransactions', PARALLEL_CALLS);
+    expect(await readCounter()).toBe(2 * PARALLEL_CALLS);
   });
 
-  if (WITH_STATE.includes(library)) {
-    it('causes none if it commits before the method ends', async () => {
-      expect(await programs('outliveTransaction', passesArgument)).toBe(0);
+  it.each([false, true])('saves work with `once` after a rollback, and only once (claim: %s)', async (claims) => {
+    await programs('deliver', claims);
+    expect(await readCounter()).toBe(1);
+  });
+
+  // A savepoint of Knex 2 doesn't lead to its transaction, and Prisma 6 has only those of raw statements.
+  if (versions !== 'versions/previous' || !['Knex', 'Prisma'].includes(library)) {
+    it('saves such work once after the rollback of a savepoint', async () => {
+      await programs('deliverInSavepoints');
+      expect(await readCounter()).toBe(1);
     });
   }
+
+  it('frees the key of a method that ends or begins after the commit', async () => {
+    expect(await programs('outliveTransaction')).toBe(false);
+  });
+
+  it('loses no update if it begins under the lock', async () => {
+    await programs('lockFirst', PARALLEL_CALLS);
+    expect(await readCounter()).toBe(PARALLEL_CALLS);
+  });
+
+  if (['MikroORM', '@nestjs-cls/transactional', 'typeorm-transactional'].includes(kind)) {
+    it('saves the marker of a method that commits a new transaction', async () => {
+      await programs('deliverInNewTransaction');
+      expect(await readCounter()).toBe(1);
+    });
+  }
+}
+
+async function readCounter(): Promise<number> {
+  return (await database.pool.query('SELECT total FROM counter')).rows[0].total;
 }
 
 describe.each(allIfThorough(['versions/current', 'versions/previous', 'latest']))(
   'With the libraries of %s',
   (versions) => {
-    const isPrevious = versions === 'versions/previous';
-
-    describe.each([...WITH_STATE, 'Kysely', 'Drizzle', 'Prisma'])('a transaction of %s in an argument', (library) => {
+    describe.each(LIBRARIES)('a transaction of %s in an argument', (library) => {
       testLibrary(versions, library, 'argument');
 
-      it('causes the same warnings if fencedTransaction has begun it', async () => {
-        expect(await programs('callInGuardedTransaction')).toEqual({ plain: 1, joined: 0, onceJoined: 1 });
-      });
-
       if (library === 'TypeORM') {
-        it('causes a warning through its repository', async () => expect(await programs('passRepository')).toBe(1));
-      }
-
-      if (library === 'TypeORM' || (library === 'Knex' && !isPrevious)) {
-        it('causes a warning if a method with `once` claims in its savepoint', async () => {
-          expect(await programs('claimInSavepoint')).toBe(1);
-        });
+        it('keeps the key through its repository', async () => expect(await programs('passRepository')).toBe(true));
       }
     });
 
+    describe.each(LIBRARIES)('a guarded transaction of %s', (library) =>
+      testLibrary(versions, library, 'fencedTransaction'),
+    );
+
+    describe('a transaction of Drizzle without a provider', () =>
+      testLibrary(versions, 'Drizzle', 'argument without a provider'));
+
+    describe('a transaction of Drizzle on postgres.js', () =>
+      testLibrary(versions, 'Drizzle', 'Drizzle on postgres.js'));
+
     describe('the current transaction of MikroORM', () => testLibrary(versions, 'MikroORM', 'MikroORM'));
 
-    if (!isPrevious) {
+    if (versions !== 'versions/previous') {
       describe('the current transaction of @nestjs-cls/transactional', () =>
         testLibrary(versions, 'TypeORM', '@nestjs-cls/transactional'));
     }

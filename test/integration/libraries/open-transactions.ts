@@ -22,10 +22,11 @@ type Work = () => Promise<unknown>;
 interface Setup extends ModuleMetadata {
   /** `work` gets the object for statements. */
   transaction(work: (tx: any) => Promise<unknown>): Promise<unknown>;
+  savepoint(tx: any, work: (tx: any) => Promise<unknown>): Promise<unknown>;
+  /** Begins a second transaction inside of the current one. */
+  requireNew?(work: (tx: any) => Promise<unknown>): Promise<unknown>;
+  readonly passesArgument?: boolean;
 }
-
-/** The number of warnings, by the name of the program. */
-type Warnings = Record<string, number>;
 
 class Wallets {
   @WithLock('wallet', { wait: '1m' })
@@ -48,11 +49,34 @@ class DatabaseModule {}
 let load: Load;
 let client: Client;
 let setup: Setup;
+let orders = 0;
 
 const SETUPS = {
   argument: (): Setup => ({
     providers: [{ provide: 'db', useValue: client.root }],
     transaction: (work) => client.own(work),
+    savepoint: (tx, work) => client.nest(tx, work),
+    passesArgument: true,
+  }),
+
+  /** Nest doesn't know the database. */
+  'argument without a provider': (): Setup => ({
+    transaction: (work) => client.own(work),
+    savepoint: (tx, work) => client.nest(tx, work),
+    passesArgument: true,
+  }),
+
+  fencedTransaction: (): Setup => ({
+    transaction: (work) => fencedTransaction(client.root, { resource: `order:${++orders}`, token: 1 }, work),
+    savepoint: (tx, work) => client.nest(tx, work),
+    passesArgument: true,
+  }),
+
+  'Drizzle on postgres.js': (): Setup => ({
+    providers: [{ provide: 'db', useValue: client.root }],
+    transaction: (work) => client.own(work),
+    savepoint: (tx, work) => client.nest(tx, work),
+    passesArgument: true,
   }),
 
   '@nestjs-cls/transactional'(): Setup {
@@ -61,12 +85,15 @@ const SETUPS = {
     const database = { module: DatabaseModule, providers: [{ provide: 'db', useValue: client.root }], exports: ['db'] };
     const adapter = new TransactionalAdapterTypeOrm({ dataSourceToken: 'db' });
     const plugins = [new ClsPluginTransactional({ imports: [database], adapter })];
+    const run = (propagation: string, work: (tx: any) => Promise<unknown>): Promise<unknown> => {
+      const host = TransactionHost.getInstance();
+      return host.withTransaction(propagation, () => work(host.tx));
+    };
     return {
       imports: [load('nestjs-cls').ClsModule.forRoot({ plugins })],
-      transaction(work) {
-        const host = TransactionHost.getInstance();
-        return host.withTransaction(() => work(host.tx));
-      },
+      transaction: (work) => run('REQUIRED', work),
+      savepoint: (_tx, work) => run('NESTED', work),
+      requireNew: (work) => run('REQUIRES_NEW', work),
     };
   },
 
@@ -79,6 +106,8 @@ const SETUPS = {
     return {
       providers: [{ provide: 'db', useFactory: () => source }],
       transaction: (work) => runInTransaction(() => work(injectedManager)),
+      savepoint: (_tx, work) => source.manager.transaction(work),
+      requireNew: (work) => runInTransaction(() => work(injectedManager), { propagation: 'REQUIRES_NEW' }),
     };
   },
 
@@ -87,6 +116,8 @@ const SETUPS = {
     return {
       providers: [{ provide: 'em', useFactory: () => em }],
       transaction: (work) => em.transactional(() => work(em)),
+      savepoint: (_tx, work) => em.transactional(() => work(em)),
+      requireNew: (work) => em.transactional(() => work(em), { propagation: 'requires_new' }),
     };
   },
 };
@@ -95,6 +126,13 @@ const SETUPS = {
 export async function open(manifest: string, library: string, url: string, kind: keyof typeof SETUPS): Promise<void> {
   load = createRequire(manifest);
   client = await SUBJECTS[library]!.open(load, 'postgres', url);
+  if (kind === 'Drizzle on postgres.js') {
+    await client.close();
+    const postgres = load('postgres');
+    const sql = (postgres.default ?? postgres)(url);
+    const root = load('drizzle-orm/postgres-js').drizzle(sql);
+    client = { ...client, root, own: (work) => root.transaction(work), close: () => sql.end() };
+  }
   setup = SETUPS[kind]();
 }
 
@@ -102,9 +140,9 @@ export async function close(): Promise<void> {
   await client.close();
 }
 
-/** Each program gets a new application, because a method warns only once. Its providers are proxies, as after `nest new`. */
-async function countWarnings(program: (wallets: Wallets, locks: LockManager) => Promise<unknown>): Promise<number> {
-  let warnings = 0;
+/** Each program gets a new application. Its providers are proxies, as after `nest new`. */
+async function run<T>(program: (wallets: Wallets, locks: LockManager) => Promise<T>): Promise<T> {
+  const warnings: string[] = [];
   const { imports = [], providers = [] } = setup;
   const root = {
     module: AppModule,
@@ -112,73 +150,121 @@ async function countWarnings(program: (wallets: Wallets, locks: LockManager) => 
     providers: [...providers, Wallets],
   };
   const app = await NestFactory.createApplicationContext(root, {
-    logger: {
-      log: () => undefined,
-      error: console.error,
-      warn: (message: string) => (warnings += Number(message.includes('#commit-under-the-lock'))),
-    },
+    logger: { log: () => undefined, error: console.error, warn: (message: string) => warnings.push(message) },
     instrument: { instanceDecorator: instruments.observe },
   });
-  await client.own((tx) => client.query(tx, 'DELETE FROM fencing_tokens'));
-  await program(app.get(Wallets), app.get(LockManager)).finally(() => app.close());
-  return warnings;
+  await client.own(async (tx) => {
+    await client.query(tx, 'DELETE FROM fencing_tokens');
+    await client.query(tx, 'UPDATE counter SET total = 0');
+  });
+  const result = await program(app.get(Wallets), app.get(LockManager)).finally(() => app.close());
+  const unexpected = warnings.filter((warning) => !warning.includes('MemoryStore'));
+  if (unexpected.length > 0) throw new Error(unexpected.join('\n'));
+  return result;
 }
 
 const idle: Work = async () => undefined;
-const claim = (tx: any): Promise<void> => claimFence(tx, LockManager.current());
-const guard = (db: any): Promise<unknown> => fencedTransaction(db, LockManager.current(), idle);
+const rollBack: Work = () => Promise.reject(new Error('Roll back.'));
+const given = (tx: unknown): unknown => setup.passesArgument && tx;
 
-export async function callInTransaction(passesArgument: boolean): Promise<Warnings> {
-  const call = (method: keyof Wallets, work: (tx: unknown) => Promise<unknown>): Promise<number> =>
-    countWarnings((wallets) => setup.transaction((tx) => wallets[method](() => work(tx), passesArgument && tx)));
-  return {
-    plain: await call('add', idle),
-    claim: await call('add', claim),
-    once: await call('addOnce', idle),
-    onceWithClaim: await call('addOnce', claim),
-  };
+function ignoreRollback(error: Error): void {
+  if (error.message !== 'Roll back.') throw error;
 }
 
-export async function callInGuardedTransaction(): Promise<Warnings> {
-  const call = (method: keyof Wallets, work: (tx: unknown) => Promise<unknown>): Promise<number> =>
-    countWarnings((wallets, locks) =>
-      locks.withLock('checkout', (lock) =>
-        fencedTransaction(client.root, lock, (tx) => wallets[method](() => work(tx), tx)),
-      ),
-    );
-  return { plain: await call('add', idle), joined: await call('add', guard), onceJoined: await call('addOnce', guard) };
+async function increment(tx: unknown): Promise<void> {
+  const [{ total }] = rowsOf(await client.query(tx, 'SELECT total FROM counter'));
+  await client.query(tx, `UPDATE counter SET total = ${total + 1}`);
+}
+
+const add = (wallets: Wallets, tx: unknown): Promise<void> => wallets.add(() => increment(tx), given(tx));
+const addOnce = (wallets: Wallets, tx: unknown): Promise<void> => wallets.addOnce(() => increment(tx), given(tx));
+
+/** Each transaction makes two calls at once, which add 1 to the counter. */
+export function addInTransactions(count: number): Promise<unknown> {
+  const addTwice = (wallets: Wallets) => setup.transaction((tx) => Promise.all([add(wallets, tx), add(wallets, tx)]));
+  return run((wallets) => Promise.all(Array.from({ length: count }, () => addTwice(wallets))));
+}
+
+/** Returns whether the key is taken before the commit, and after it. */
+export function readKey(): Promise<boolean[]> {
+  return run(async (wallets, locks) => {
+    let before = false;
+    await setup.transaction(async (tx) => {
+      await add(wallets, tx);
+      before = await locks.isLocked('wallet');
+    });
+    return [before, await locks.withLock('wallet', () => false)];
+  });
+}
+
+/** The first of three deliveries is rolled back. Each makes its call twice. */
+export function deliver(claims: boolean): Promise<void> {
+  return run(async (wallets) => {
+    for (const last of [rollBack, idle, idle]) {
+      const delivery = async (tx: any): Promise<void> => {
+        const work = async (): Promise<void> => {
+          if (claims) await claimFence(tx, LockManager.current());
+          await increment(tx);
+        };
+        await wallets.addOnce(work, given(tx));
+        await wallets.addOnce(work, given(tx));
+        await last();
+      };
+      await setup.transaction(delivery).catch(ignoreRollback);
+    }
+  });
+}
+
+/** The work is rolled back with its savepoint, and repeated. A later savepoint doesn't concern it. */
+export function deliverInSavepoints(): Promise<void> {
+  return run(async (wallets) => {
+    const undone = (tx: unknown) =>
+      setup.savepoint(tx, (inner) => addOnce(wallets, inner).then(rollBack)).catch(ignoreRollback);
+    await setup.transaction(undone);
+    await setup.transaction(async (tx) => {
+      await undone(tx);
+      await setup.savepoint(tx, (inner) => addOnce(wallets, inner));
+      await setup.savepoint(tx, rollBack).catch(ignoreRollback);
+    });
+    await setup.transaction((tx) => addOnce(wallets, tx));
+  });
+}
+
+/** The method commits its own transaction, and that of its caller is rolled back. */
+export function deliverInNewTransaction(): Promise<void> {
+  return run(async (wallets) => {
+    const deposit = () => wallets.addOnce(() => setup.requireNew!(increment));
+    await setup.transaction(() => deposit().then(rollBack)).catch(ignoreRollback);
+    await setup.transaction(deposit);
+  });
 }
 
 /** As a listener that nobody awaits, the method begins in the transaction, and ends after its commit. */
-export function outliveTransaction(passesArgument: boolean): Promise<number> {
-  return countWarnings(async (wallets) => {
+export function outliveTransaction(): Promise<boolean> {
+  return run(async (wallets, locks) => {
     let listening: Promise<void> | undefined;
+    let ended: unknown;
     const committed: Promise<unknown> = setup.transaction(async (tx) => {
-      listening = wallets.add(() => committed, passesArgument && tx);
+      ended = tx;
+      listening = wallets.add(() => committed, given(tx));
     });
     await committed;
     await listening;
+    await wallets.add(idle, given(ended));
+    return locks.isLocked('wallet');
   });
 }
 
-/** Follows the advice of the warning, and returns the number of warnings. Each call adds 1 to the counter. */
-export function lockFirst(calls: number): Promise<number> {
-  const increment = async (tx: unknown): Promise<void> => {
-    const [{ total }] = rowsOf(await client.query(tx, 'SELECT total FROM counter'));
-    await client.query(tx, `UPDATE counter SET total = ${total + 1}`);
-  };
-  return countWarnings(async (wallets) => {
-    await Promise.all(
-      Array.from({ length: calls }, () => wallets.add(() => setup.transaction(increment), client.root)),
-    );
-    await wallets.addOnce(() => setup.transaction(claim), client.root);
-  });
+/** Each call adds 1 to the counter, in a transaction that begins under its lock. */
+export function lockFirst(calls: number): Promise<unknown> {
+  return run((wallets) =>
+    Promise.all(Array.from({ length: calls }, () => wallets.add(() => setup.transaction(increment), client.root))),
+  );
 }
 
-export function passRepository(): Promise<number> {
-  return countWarnings((wallets) => client.own((manager) => wallets.add(idle, manager.getRepository('Account'))));
-}
-
-export function claimInSavepoint(): Promise<number> {
-  return countWarnings((wallets) => client.own((tx) => wallets.addOnce(() => client.nest(tx, claim), tx)));
+/** Returns whether the key is taken before the commit. */
+export function passRepository(): Promise<unknown> {
+  return run((wallets, locks) =>
+    client.own((manager) => wallets.add(idle, manager.getRepository('Account')).then(() => locks.isLocked('wallet'))),
+  );
 }

@@ -1,0 +1,290 @@
+import { setImmediate } from '../../common/runtime.js';
+import { TransactionWatch } from '../../locks/transactions/transaction-watch.js';
+import { intercept, type Interceptor, type Interceptors } from '../transactions/interceptors.js';
+
+// Each function here shows the end of a transaction that the application has begun. See docs/design/assumptions.md.
+
+const PRISMA_SCOPE = Symbol.for('prisma.client.transaction.scope_context');
+const PRISMA_CLOSED = 'P2028';
+
+const END = /^\s*(?:(commit|end)|rollback|abort)(?:\s+(?:work|transaction))?\s*;?\s*$/i;
+const SAVEPOINT =
+  /^\s*(?:(savepoint|save\s+transaction)|(release)(?:\s+savepoint)?|rollback\s+(?:(?:work\s+|transaction\s+)?to(?:\s+savepoint)?|transaction))\s+["`]?([^\s"`;]+)/i;
+const READ = /^\s*(?:select|show)\b/i;
+
+/** By the object that stands for the transaction. A connection gets a new watch for its next transaction. */
+const watches = new WeakMap<object, TransactionWatch>();
+const watchedSavepoints = new WeakSet<object>();
+
+/** Returns the watch of `target`, and calls `begin` for a new one. */
+function watchOnce(target: object, begin: (watch: TransactionWatch) => void): TransactionWatch {
+  const known = watches.get(target);
+  if (known) return known;
+  const watch = new TransactionWatch();
+  begin(watch);
+  watches.set(target, watch);
+  return watch;
+}
+
+/** Replaces methods of an object that outlives the transaction, until that ends. */
+function interceptUntilEnd(target: object, watch: TransactionWatch, interceptors: Interceptors): void {
+  const restore = intercept(target, interceptors);
+  watch.onEnd(() => {
+    restore();
+    // The library counts the transaction as open until its last statement has returned, which waits for the release.
+    void Promise.resolve()
+      .then(() => watch.settled)
+      .then(() => watches.delete(target));
+  });
+}
+
+/** Delays a result until `react` has ended, so that the keys are free when the caller learns of its commit. */
+export function after<T>(result: PromiseLike<T>, react: (hasSucceeded: boolean, value?: T) => unknown): Promise<T> {
+  return Promise.resolve(result).then(
+    async (value) => {
+      await react(true, value);
+      return value;
+    },
+    async (error: unknown) => {
+      await react(false);
+      throw error;
+    },
+  );
+}
+
+/** PostgreSQL answers the `COMMIT` of such a transaction without an error, and rolls it back. */
+function isAborted(connection: any): boolean {
+  return connection?.getTransactionStatus?.() === 'E';
+}
+
+function textOf(statement: any): string {
+  return typeof statement === 'string' ? statement : String(statement?.sql ?? statement?.text ?? '');
+}
+
+function noteStatement(watch: TransactionWatch, sql: string): void {
+  const [, sets, releases, name] = SAVEPOINT.exec(sql) ?? [];
+  if (name === undefined) return READ.test(sql) ? undefined : watch.written();
+  if (sets) watch.savepointSet(name.toLowerCase());
+  else if (releases) watch.savepointReleased(name.toLowerCase());
+  else watch.rolledBackTo(name.toLowerCase());
+}
+
+/** For a method that gets each statement as its first argument, and returns a promise. */
+function readStatements(watch: TransactionWatch, connection?: unknown): Interceptor {
+  return (call, args) => {
+    const sql = textOf(args[0]);
+    const end = END.exec(sql);
+    if (!end) {
+      noteStatement(watch, sql);
+      return call(args);
+    }
+    const commits = end[1] !== undefined && !isAborted(connection);
+    return after(call(args), (hasSucceeded, result: any) =>
+      watch.end(commits && hasSucceeded && result?.rows?.[0]?.command !== 'ROLLBACK'),
+    );
+  };
+}
+
+function endsWith(watch: TransactionWatch, commits: boolean, isEnd = (): boolean => true): Interceptor {
+  return (call, args) => after(call(args), (hasSucceeded) => isEnd() && watch.end(commits && hasSucceeded));
+}
+
+export function watchTypeOrm(runner: any): TransactionWatch {
+  return watchOnce(runner, (watch) => {
+    const hasEnded = (): boolean => !runner.isTransactionActive;
+    interceptUntilEnd(runner, watch, {
+      // Subscribers run between the statement and the end of `commitTransaction`, and can ask for a kept key.
+      query: readStatements(watch, runner.databaseConnection),
+      // SQL Server and Oracle end a transaction without a statement.
+      commitTransaction: endsWith(watch, true, hasEnded),
+      rollbackTransaction: endsWith(watch, false, hasEnded),
+      // With SQLite, each request releases the shared runner.
+      release: endsWith(watch, false, () => hasEnded() || runner.isReleased),
+    });
+  });
+}
+
+/** Reads the messages of the server, which show the end also after a callback or several statements in one text. */
+export function watchPg(client: any): TransactionWatch {
+  return watchOnce(client, (watch) => {
+    let lastCommand: string | undefined;
+    const listeners = Object.entries({
+      commandComplete: ({ text }: { text: string }) => void (lastCommand = text),
+      readyForQuery: ({ status }: { status: string }) => void (status === 'I' && watch.end(lastCommand === 'COMMIT')),
+      end: () => void watch.end(false),
+    });
+    for (const [event, listener] of listeners) client.connection.on(event, listener);
+    watch.onEnd(() => listeners.forEach(([event, listener]) => client.connection.off(event, listener)));
+    interceptUntilEnd(client, watch, {
+      query(call, args) {
+        const sql = textOf(args[0]);
+        const isEnd = END.test(sql);
+        if (!isEnd) noteStatement(watch, sql);
+        const result = call(args);
+        return isEnd && typeof result?.then === 'function' ? after(result, () => watch.settled) : result;
+      },
+    });
+  });
+}
+
+/** For the connection of mysql2 that returns promises. */
+export function watchMysql(connection: any): TransactionWatch {
+  return watchOnce(connection, (watch) =>
+    interceptUntilEnd(connection, watch, { query: readStatements(watch), release: releases(watch) }),
+  );
+}
+
+function releases(watch: TransactionWatch): Interceptor {
+  return (call, args) => {
+    void watch.end(false);
+    return call(args);
+  };
+}
+
+/** Only the connection is the same for the copies and savepoints of a transaction. Rejects after its end. */
+export function watchKysely(trx: any): Promise<TransactionWatch> {
+  return trx.getExecutor().provideConnection(async (connection: object) =>
+    watchOnce(connection, (watch) =>
+      interceptUntilEnd(connection, watch, {
+        executeQuery: readStatements(watch),
+        // Some dialects end a transaction without a statement.
+        commitTransaction: endsWith(watch, true),
+        rollbackTransaction: (call, args) => (args[0] ? call(args) : endsWith(watch, false)(call, args)),
+      }),
+    ),
+  );
+}
+
+/** For a library with an object for each savepoint. `begin` gets the function to call at its rollback. */
+function watchSavepoint(savepoint: object, watch: TransactionWatch, begin: (undo: () => void) => void): void {
+  if (watchedSavepoints.has(savepoint)) return;
+  watchedSavepoints.add(savepoint);
+  watch.savepointSet(savepoint);
+  let isUndone = false;
+  begin(() => {
+    if (!isUndone) watch.rolledBackTo(savepoint);
+    isUndone = true;
+  });
+}
+
+function before(listener: () => void): Interceptor {
+  return (call, args) => {
+    listener();
+    return call(args);
+  };
+}
+
+export function watchKnex(trx: any): TransactionWatch {
+  if (trx.parentTransaction) {
+    const watch = watchKnex(trx.parentTransaction);
+    watchSavepoint(trx, watch, (undo) => intercept(trx, { rollback: before(undo) }));
+    return watch;
+  }
+  return watchOnce(trx, (watch) => {
+    // Knex settles its promise after this method, and resolves it also after some rollbacks.
+    let commits = true;
+    intercept(trx, { rollback: before(() => (commits = false)) });
+    intercept(trx.client, {
+      query: (call, args) => readStatements(watch, args[0])((rest) => call([args[0], ...rest]), args.slice(1)),
+    });
+    trx.executionPromise.then(
+      () => watch.end(commits),
+      () => watch.end(false),
+    );
+  });
+}
+
+export function watchSequelize(transaction: any): TransactionWatch {
+  if (transaction.parent) {
+    const watch = watchSequelize(transaction.parent);
+    watchSavepoint(transaction, watch, (undo) => intercept(transaction, { rollback: before(undo) }));
+    return watch;
+  }
+  return watchOnce(transaction, (watch) => {
+    let commits = false;
+    intercept(transaction, {
+      commit(call, args) {
+        commits = !isAborted(transaction.connection);
+        return endsWith(watch, commits)(call, args);
+      },
+      rollback: endsWith(watch, false),
+      // The hooks of `afterCommit` can ask for a kept key. Without `forceCleanup`, this also follows a failed commit.
+      cleanup: before(() => transaction.forceCleanup && void watch.end(commits)),
+    });
+  });
+}
+
+interface PrismaTransaction {
+  readonly watch: TransactionWatch;
+  /** The nested transactions that are open, and the outermost one. Version 6 has none. */
+  readonly stack: readonly unknown[] | undefined;
+}
+
+/** By the engine, and then by the id of the transaction. */
+const prismaTransactions = new WeakMap<object, Map<unknown, PrismaTransaction>>();
+
+export async function watchPrisma(tx: any): Promise<TransactionWatch | undefined> {
+  const stack: unknown[] | undefined = tx[PRISMA_SCOPE]?.scopeState?.stack;
+  if (stack?.length === 0) return undefined;
+  const open = watchPrismaEngine(tx._engine);
+  let id: unknown;
+  // The callback gets the transaction at once, and sends nothing.
+  void tx._createPrismaPromise(async (transaction: { id: unknown }) => (id = transaction.id)).then();
+  const known = open.get(id);
+  if (known) return known.watch;
+  const watch = new TransactionWatch();
+  open.set(id, { watch, stack });
+  watch.onEnd(() => open.delete(id));
+  // Only a statement shows whether a transaction of version 6 has ended already.
+  if (!stack)
+    await tx.$queryRawUnsafe('SELECT 1').catch((error: any) => error?.code === PRISMA_CLOSED && watch.end(false));
+  return watch;
+}
+
+function watchPrismaEngine(engine: object): Map<unknown, PrismaTransaction> {
+  const known = prismaTransactions.get(engine);
+  if (known) return known;
+  const open = new Map<unknown, PrismaTransaction>();
+  prismaTransactions.set(engine, open);
+  intercept(engine, {
+    transaction(call, args) {
+      const [action, , info] = args;
+      const { watch, stack } = open.get(action === 'start' ? info?.newTxId : info?.id) ?? {};
+      if (!watch) return call(args);
+      if (!stack || stack.length <= 1) return endsWith(watch, action === 'commit')(call, args);
+      if (action === 'start') watch.savepointSet(stack.at(-1));
+      if (action === 'rollback') watch.rolledBackTo(stack.at(-1));
+      // If the outermost callback ends before a nested one, Prisma rolls back each level, and then empties the stack.
+      return after(call(args), () => void setImmediate(() => stack.length === 0 && void watch.end(false)));
+    },
+  });
+  return open;
+}
+
+/** By what the callback of a transaction has received, if a provider has begun it. */
+export const providedTransactions = new WeakMap<object, TransactionWatch>();
+
+/**
+ * Watches a transaction or a savepoint that ends with its promise.
+ * @param run begins it, and passes its object to `register`
+ * @param outer the transaction around a savepoint
+ */
+export function watchPromise(
+  run: (register: (tx: object) => void) => PromiseLike<unknown>,
+  outer?: TransactionWatch,
+): Promise<unknown> {
+  const watch = outer ?? new TransactionWatch();
+  const savepoint = {};
+  let isSet = false;
+  const result = run((tx) => {
+    providedTransactions.set(tx, watch);
+    outer?.savepointSet(savepoint);
+    isSet = true;
+  });
+  return after(result, (hasSucceeded) => {
+    if (!outer) return watch.end(hasSucceeded);
+    if (!isSet) return undefined;
+    if (!hasSucceeded) outer.rolledBackTo(savepoint);
+    return outer.savepointReleased(savepoint);
+  });
+}

@@ -1,0 +1,216 @@
+import { describe, expect, it, jest } from '@jest/globals';
+import { Cron } from '@nestjs/schedule';
+import {
+  claimFence,
+  fencedTransaction,
+  LockBusyError,
+  LockManager,
+  LockOptionsError,
+  WithLock,
+  type Lock,
+  type WithLockOptions,
+} from 'nestjs-fenced-lock';
+import { mockFences, withLocks } from 'nestjs-fenced-lock/testing';
+import { FakeTransaction } from '../../../support/locks/fake-transaction.js';
+import { DUE, jobClass, MONTHLY, passUntil, setUpApplications, UTC } from '../../../support/locks/job-application.js';
+import { manualLocks, steal, watch } from '../../../support/locks/manual-locks.js';
+
+const idle = (): void => undefined;
+const once = (name: string): WithLockOptions => ({ once: name, rememberFor: '1d' });
+
+function start() {
+  const world = manualLocks();
+  /** Calls a locked method that gets `tx` as its argument. */
+  function call(tx: unknown, keys: string | string[], options: WithLockOptions, work: (lock: Lock) => unknown = idle) {
+    class Wallets {
+      @WithLock(() => keys, options)
+      async add(_tx: unknown): Promise<unknown> {
+        return work(LockManager.current()!);
+      }
+    }
+    return withLocks(new Wallets(), world.locks).add(tx);
+  }
+  /** Returns whether work with these options still runs. */
+  const runs = async (keys: string | string[], options: WithLockOptions) =>
+    (await call(undefined, keys, options, () => true)) === true;
+  return { ...world, call, runs, tx: new FakeTransaction() };
+}
+
+describe('A key that a transaction keeps', () => {
+  it.each(['commit', 'rollBack'] as const)('is renewed until %s, without a warning', async (end) => {
+    const { call, locks, runtime, tx, warnings } = start();
+    expect(await call(tx, 'a', {}, () => 7)).toBe(7);
+    await runtime.advance(120_000);
+    await expect(call(new FakeTransaction(), 'a', {})).rejects.toThrow(LockBusyError);
+    await tx[end]();
+    expect(await locks.isLocked('a')).toBe(false);
+    expect(warnings).toEqual([]);
+  });
+
+  it('stays taken after an error of the method, which the caller may catch', async () => {
+    const { call, locks, tx } = start();
+    await expect(call(tx, 'a', {}, () => Promise.reject(new Error('empty')))).rejects.toThrow('empty');
+    expect(await locks.isLocked('a')).toBe(true);
+  });
+
+  it('is free for a call that begins while the commit is reported', async () => {
+    const { call, tx } = start();
+    await call(tx, 'a', once('pay'));
+    const committed = tx.commit();
+    await Promise.resolve();
+    await Promise.resolve();
+    expect(await call(undefined, 'a', {}, () => 1)).toBe(1);
+    await committed;
+  });
+
+  it('lets the calls of its transaction take turns, also those that have waited before', async () => {
+    const { call, tx } = start();
+    let balance = 0;
+    const add = async (): Promise<void> => {
+      const read = balance;
+      await new Promise(setImmediate);
+      balance = read + 1;
+    };
+    await Promise.all([1, 2, 3].map(() => call(tx, 'a', { wait: '1m' }, add)));
+    await Promise.all([1, 2, 3].map(() => call(tx, 'a', {}, add)));
+    await call(tx, 'a', { mode: 'shared' }, add);
+    expect(balance).toBe(7);
+  });
+
+  it('lets a call take further keys, and keeps these too', async () => {
+    const { call, locks, runs, tx } = start();
+    await call(tx, 'b', {});
+    expect(await call(tx, ['a', 'b', 'c'], once('move'), (lock) => lock.keys)).toEqual(['a', 'b', 'c']);
+    const taken = () => Promise.all(['a', 'b', 'c'].map((key) => locks.isLocked(key)));
+    expect(await taken()).toEqual([true, true, true]);
+    await tx.commit();
+    expect(await taken()).toEqual([false, false, false]);
+    expect([await runs(['a', 'b', 'c'], once('move')), await runs('a', once('move'))]).toEqual([false, true]);
+  });
+
+  it.each([
+    ['commit', false],
+    ['rollBack', true],
+  ] as const)('saves the marker of each call only with a commit (%s)', async (end, runsAgain) => {
+    const { call, runs, tx } = start();
+    const work = jest.fn();
+    for (const name of ['pay', 'ship', 'pay', 'ship']) await call(tx, 'a', once(name), work);
+    expect(work).toHaveBeenCalledTimes(2);
+    await tx[end]();
+    expect([await runs('a', once('pay')), await runs('a', once('ship'))]).toEqual([runsAgain, runsAgain]);
+  });
+
+  it('saves the marker at once after `complete()` and after a guarded transaction of the method', async () => {
+    const { call, runs, tx } = start();
+    const db = { transaction: idle };
+    mockFences(db, {});
+    await call(tx, 'a', once('mail'), (lock) => lock.complete());
+    await call(tx, 'a', once('call'), (lock) => lock.complete());
+    await call(tx, 'b', once('save'), (lock) => fencedTransaction(db, lock, idle));
+    await tx.rollBack();
+    for (const [key, name] of [
+      ['a', 'mail'],
+      ['a', 'call'],
+      ['b', 'save'],
+    ] as const)
+      expect(await runs(key, once(name))).toBe(false);
+  });
+
+  it('saves no marker if a guarded transaction that is no argument rolls back', async () => {
+    const { call, locks, runs } = start();
+    const [db, tx] = [{ transaction: idle }, {}];
+    mockFences(db, tx);
+    const checkout = async (): Promise<never> => {
+      for (const name of ['pay', 'ship']) await call(undefined, 'a', once(name), (lock) => claimFence(tx as any, lock));
+      throw new Error('declined');
+    };
+    await expect(locks.withLock('order', (lock) => fencedTransaction(db, lock, checkout))).rejects.toThrow('declined');
+    expect(await runs('a', once('pay'))).toBe(true);
+  });
+
+  it('ends the wait of two transactions that have their keys in opposite order', async () => {
+    const { call, runtime, tx } = start();
+    const other = new FakeTransaction();
+    await Promise.all([call(tx, 'a', {}), call(other, 'b', {})]);
+    const first = watch(call(tx, 'b', { wait: '1s' }).finally(() => tx.rollBack()));
+    const second = watch(call(other, 'a', { wait: '5s' }, () => 'saved'));
+    await runtime.advance(2000);
+    expect([first.outcome, second.outcome]).toEqual([{ error: expect.any(LockBusyError) }, { value: 'saved' }]);
+  });
+
+  it('ends after `maxHold`, and then has no marker', async () => {
+    const { call, locks, runs, runtime, tx } = start();
+    await call(tx, 'a', { ...once('pay'), maxHold: '1m' });
+    await runtime.advance(120_000);
+    expect(await locks.isLocked('a')).toBe(false);
+    await tx.commit();
+    expect(await runs('a', once('pay'))).toBe(true);
+  });
+
+  it('ends with the shutdown if the transaction never does', async () => {
+    const { call, locks, memory, runtime, tx } = start();
+    await call(tx, 'a', {});
+    await call(tx, ['a', 'b'], {});
+    const closed = watch(locks.shutdown());
+    await runtime.advance(5000);
+    expect(closed.outcome).toBe('pending');
+    await runtime.advance(6000);
+    expect(closed.outcome).not.toBe('pending');
+    for (const key of ['a', 'b']) expect((await memory.inspect(key)).owner).toBeFalsy();
+  });
+
+  it('passes its loss to a call that uses it', async () => {
+    const { call, memory, runtime, tx } = start();
+    await call(tx, 'a', {});
+    const aborted = ({ signal }: Lock) => new Promise((resolve) => signal.addEventListener('abort', resolve));
+    const second = watch(call(tx, 'a', {}, aborted));
+    await steal(memory, 'a');
+    await runtime.advance(30_000);
+    expect(second.outcome).toEqual({ error: expect.objectContaining({ name: 'LockLostError', reason: 'taken' }) });
+  });
+
+  it.each<WithLockOptions>([{ slots: 2 }, { mode: 'shared' }])('is not kept with %j', async (options) => {
+    const { call, locks, tx } = start();
+    await call(tx, 'a', options);
+    expect(await locks.isLocked('a')).toBe(false);
+  });
+});
+
+describe('A transaction that does not show its end', () => {
+  const unseen = { $with: idle, rollback: idle, session: {} };
+
+  it('is refused before the method runs, unless an outer call has the lock', async () => {
+    const { call, locks } = start();
+    const work = jest.fn();
+    await expect(call(unseen, 'a', {}, work)).rejects.toThrow(LockOptionsError);
+    expect(work).not.toHaveBeenCalled();
+    await locks.withLock('a', () => call(unseen, 'a', { reentrant: true }, work));
+    expect(work).toHaveBeenCalledTimes(1);
+  });
+});
+
+describe('A `oncePerTick` method in a transaction', () => {
+  const world = setUpApplications();
+
+  it.each([
+    ['commit', [1, 2, 2]],
+    ['rollBack', [1, 2, 1, 2]],
+  ] as const)('counts as done only after a commit (%s)', async (end, expected) => {
+    const billed: number[] = [];
+    const bill = (id: number): void => {
+      billed.push(id);
+      if (billed.length === 2) throw new Error('The second tenant fails once, so the run is repeated.');
+    };
+    const options = { oncePerTick: true, catchUp: { within: '1h', retryErrors: true } } as const;
+    const Tenants = jobClass('Tenants.bill', [WithLock('tenant:{0}', options)], bill);
+    const Billing = jobClass('Billing.run', [Cron(MONTHLY, UTC)], async (): Promise<void> => {
+      const tx = new FakeTransaction();
+      await app.get(Tenants).bill(1, tx);
+      await tx[end]();
+      await app.get(Tenants).bill(2);
+    });
+    const { app } = await world.start([Tenants, Billing]);
+    await passUntil(DUE, 60_000);
+    expect(billed).toEqual(expected);
+  });
+});
