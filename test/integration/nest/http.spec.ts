@@ -160,7 +160,7 @@ class Tickets {
   @WithLock('secret:{0.x-tenant}')
   async ofTenant(@Headers() _headers: object): Promise<void> {}
 
-  @WithLock(`${'secret'.repeat(50)}:{0}`)
+  @WithLock(`${'secret'.repeat(80)}:{0}`)
   @Get('orders/:id')
   orderStream(@Param('id') id: string): Observable<string> {
     return of(id);
@@ -317,7 +317,7 @@ describe.each([
   });
 
   it('respond to an invalid route parameter of an Observable with 400', async () => {
-    const response = await get(`orders/${':'.repeat(100)}`);
+    const response = await get(`orders/${'7'.repeat(100)}`);
     expect([response.status, await response.json()]).toMatchObject([400, { message: 'id is too long.' }]);
   });
 

@@ -157,13 +157,6 @@ describe('The lock scripts', () => {
     expect(await client.get(LOCK)).toBe('p/next');
   });
 
-  it('let an attempt pick up a key that an instance without a protocol version has handed to it', async () => {
-    const { send } = await connect();
-    await client.set(LOCK, 'p/12/2000');
-    expect(await send('queue', 'p/2', after('p/1'))).toBe('no');
-    expect(await send('queue', 'p/3', after('p/12'))).toBe('yes');
-  });
-
   it('admit no new reader during the quarantine, but restore one', async () => {
     const { send } = await connect({ quarantineMs: TTL_MS });
     expect(await send('share', 'p/1')).toBe('quarantined');

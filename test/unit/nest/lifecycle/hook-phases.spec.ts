@@ -144,5 +144,5 @@ it('The hooks of the application run even if a step of the shutdown fails', asyn
   const error = jest.spyOn(Logger.prototype, 'error').mockReturnValue();
   const failure = new Error('The logger is closed.');
   await run((app) => jest.spyOn(app.get(LockManager).context.shutdown, 'drain').mockRejectedValueOnce(failure));
-  expect([steps, error.mock.calls]).toEqual([IN_ORDER, [[failure]]]);
+  expect([steps, error.mock.calls]).toEqual([IN_ORDER, [[failure.stack]]]);
 });

@@ -39,7 +39,15 @@ describe('The comparison of the stories of two builds', () => {
   it('finds the runs that a build without `catchUp` drops, and its reports about them', async () => {
     const { isSame, lines } = await compareWith(mutant, [2, 7, 18]);
     expect(isSame).toBe(false);
-    expect(lines).toEqual(expect.arrayContaining(['XX']));
+    expect(lines).toEqual(
+      expect.arrayContaining([
+        'runs, 2027-03-01 17:20:00 UTC: crashed, done -> crashed',
+        'runs, 2027-03-03 03:00:00 UTC: done -> no run',
+        'check, 2027-03-01 17:22:20 UTC: passes -> fails',
+        'health, 2027-03-01 17:22:20 UTC: up -> degraded',
+        'number of warnings, 2027-03-01 21:24:40 UTC: 5 -> 4',
+      ]),
+    );
   });
 
   it('prints a story without a difference once for each build', async () => {
