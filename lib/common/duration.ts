@@ -23,8 +23,8 @@ const NUMBER = /^\s*(?:\d+(?:\.\d+)?|\.\d+)\s*$/;
 const WITH_UNIT = /^\s*(?:\d+(?:\.\d+)?|\.\d+)\s*[a-z]+\s*$/i;
 /** It means months in other libraries, but `ms` reads minutes. */
 const CAPITAL_M = /^\s*(?:\d+(?:\.\d+)?|\.\d+)\s*M\s*$/;
-/** Many languages write 30000 as 30.000, and no timer measures microseconds. */
-const GROUPED_MS = /^\s*[1-9]\d{0,2}\.\d{3}\s*(?:ms|msecs?|milliseconds?)\s*$/i;
+/** Many languages write 30000 as 30.000. A computed number, as in `${100 * 1.5 ** 5}ms`, has no 0 as its last decimal. */
+const GROUPED_MS = /^\s*[1-9]\d{0,2}\.\d{2}0\s*(?:ms|msecs?|milliseconds?)\s*$/i;
 
 /** Durations are read for each lock, and most applications have only a few different ones. */
 const parsedTexts = new Map<string, number>();

@@ -27,6 +27,10 @@ describe('toMs', () => {
     expect(['0.500ms', '30.5ms', '1234.567ms', '1.234s'].map((text) => toMs('ttl', text))).toEqual([1, 31, 1235, 1234]);
   });
 
+  it('accepts computed milliseconds that happen to have three decimals', () => {
+    expect(toMs('wait', `${100 * 1.5 ** 5}ms`)).toBe(760);
+  });
+
   it('rounds up to whole ms, so that a positive duration never becomes 0', () => {
     expect(toMs('wait', 0.0001)).toBe(1);
     expect(toMs('wait', '0.2ms')).toBe(1);
