@@ -75,6 +75,16 @@ describe('A Redis that evicts keys', () => {
   });
 
   it.each([
+    ['goes on', 'allkeys-lru', { acquired: true }],
+    ['pauses', 'volatile-lru', { causes: [{ untilMs: expect.any(Number) }] }],
+  ])('%s with `allowEviction` if the keys without an expiry are gone: %s', async (_, policy, outcome) => {
+    const server = await start(policy);
+    const store = await open({ nodes: [server.url], allowEviction: true });
+    await on(server, (redis) => redis.del('lock:marker', 'lock:origin'));
+    expect(await store.acquire('export', 'first', TTL_MS).catch((error: unknown) => error)).toMatchObject(outcome);
+  });
+
+  it.each([
     ['without a memory limit', '0', {}],
     ['with `allowEviction`', '100mb', { allowEviction: true }],
     ['by a tool that takes no locks', '100mb', { readOnly: true }],
