@@ -100,11 +100,10 @@ describe('The tables of the page on options', () => {
       await attempt;
       expect(error).toBeInstanceOf(api.LockUnavailableError);
 
-      // If there is a quarantine, the store logs a warning about a lock with a longer ttl.
-      const quarantine = cell('quarantine', count);
+      // With several nodes, the store warns of a lock that outlasts the quarantine.
       const outlasted = expect.stringContaining(`${PHRASES.longerThanQuarantine} of ${ttlMs} ms`);
-      expect(said).toEqual(quarantine === '0' ? [] : [outlasted]);
-      expect(quarantine).toMatch(/^(0|the ttl)$/);
+      expect(said).toEqual(count === 1 ? [] : [outlasted]);
+      expect(cell('quarantine', count)).toBe('the ttl');
     });
 
     it('shutdownTimeout', async () => {

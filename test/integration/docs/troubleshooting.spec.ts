@@ -104,8 +104,11 @@ describe('The page on troubleshooting', () => {
       rows.map(([cause]) => cause!.replace(/`/g, '')),
     );
     expect(temporary!.filter(isPermanent)).toEqual([]);
-    // No server sends this one. The tests of the preflight show that it is permanent.
-    expect(permanent!.filter((cause) => !isPermanent(cause))).toEqual(['MOVED: this server is a member of a Cluster']);
+    // No server sends these. The tests of the preflight show that they are permanent.
+    expect(permanent!.filter((cause) => !isPermanent(cause))).toEqual([
+      'it deletes locks and completion markers when its memory is full',
+      'MOVED: this server is a member of a Cluster',
+    ]);
   });
 
   it('would notice that a message has changed', () => {

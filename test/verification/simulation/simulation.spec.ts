@@ -14,19 +14,26 @@ const MOST_QUICK_RUNS = 5;
 /** A mutation that needs more seeds is only tried in a thorough run. */
 const MOST_QUICK_MUTATION_RUNS = 100;
 
+interface Scenario {
+  readonly name: string;
+  readonly runs: number;
+  readonly minGrantsPerRun?: number;
+}
+
 interface Campaign {
-  readonly scenarios: Record<'SCENARIOS' | 'MUTATIONS', readonly { readonly name: string; readonly runs: number }[]>;
+  readonly scenarios: Record<'SCENARIOS' | 'MUTATIONS', readonly Scenario[]>;
   /** Runs without grants can't violate anything, so each campaign needs at least this many grants for each run. */
   readonly minGrantsPerRun: number;
   checkCoverage?(runs: readonly RunResult[], scenario: string): void;
 }
 
 function testCampaign({ scenarios, minGrantsPerRun, checkCoverage }: Campaign): void {
-  it.each(scenarios.SCENARIOS)('violates no invariant: $name', async ({ name, runs: allRuns }) => {
+  it.each(scenarios.SCENARIOS)('violates no invariant: $name', async (scenario) => {
+    const { name, runs: allRuns } = scenario;
     const runs = IS_THOROUGH ? allRuns : Math.min(allRuns, MOST_QUICK_RUNS);
     const result = await call('run', name, 100_001, runs);
     expect(await call('explain', name, result)).toBe('');
-    expect(result.grants).toBeGreaterThan(minGrantsPerRun * runs);
+    expect(result.grants).toBeGreaterThan((scenario.minGrantsPerRun ?? minGrantsPerRun) * runs);
     checkCoverage?.(result.runs, name);
   });
 

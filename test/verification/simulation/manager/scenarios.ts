@@ -64,6 +64,8 @@ export interface Mutation {
 }
 
 export interface Scenario extends Mutation {
+  /** Replaces the number of its campaign. */
+  readonly minGrantsPerRun?: number;
   readonly name: string;
   /** Default: one or three nodes, depending on the seed. */
   readonly nodes?: number;
@@ -76,7 +78,15 @@ export const SCENARIOS: readonly Scenario[] = [
   { name: 'manager on one Redis', nodes: 1, runs: 400 },
   { name: 'manager on one Redis that forgets', nodes: 1, runs: 400, forgets: true },
   { name: 'manager with once on one Redis that forgets', nodes: 1, runs: 100, forgets: true, once: true },
-  { name: 'manager with a leader on one Redis that forgets', nodes: 1, runs: 100, forgets: true, leader: true },
+  // A leader keeps its grant, and the pauses take much of a run.
+  {
+    name: 'manager with a leader on one Redis that forgets',
+    nodes: 1,
+    runs: 100,
+    forgets: true,
+    leader: true,
+    minGrantsPerRun: 1,
+  },
   { name: 'manager on three nodes', nodes: 3, runs: 100 },
   { name: 'manager on five nodes', nodes: 5, runs: 50 },
   { name: 'manager with turns at a hot key on three nodes', nodes: 3, runs: 100, hotKey: true },
