@@ -77,7 +77,8 @@ describe("A processor with `onBusy: 'postpone'`", () => {
   it('fails with the errors of its own work, and of a call that no worker has made', async () => {
     const { app, events, queue, other } = await start();
     const job = await queue.add('bill', { customer: 1, fails: true });
-    await expect(job.waitUntilFinished(events)).rejects.toThrow('another key');
+    await expect(job.waitUntilFinished(events)).rejects.toThrow('in use by another request');
+    expect((await queue.getJob(job.id!))?.stacktrace).toEqual([expect.stringContaining('another key')]);
     await using _lock = await other.acquire('customer:2');
     await expect(app.get(Invoices).process({ data: { customer: 2 } } as Job)).rejects.toThrow(LockBusyError);
   });
