@@ -1,6 +1,7 @@
 import { hash, randomBytes } from 'node:crypto';
 import { describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
+import type { LockUnavailableError } from '../../../../lib/common/errors.js';
 import { connectRedis } from '../../../../lib/stores/redis/connect-redis.js';
 import type { RedisStoreOptions } from '../../../../lib/stores/redis/open-redlock.js';
 import type { RedisNodeEntry } from '../../../../lib/stores/redis/redis-client.js';
@@ -44,7 +45,7 @@ async function open(node: RedisNodeEntry, options: Partial<RedisStoreOptions> = 
   const ask = (): Promise<'granted' | 'paused'> =>
     store.acquire(randomBytes(8).toString('hex'), 'owner', TTL_MS).then(
       () => 'granted',
-      (error: { causes: { untilMs?: number }[] }) => (error.causes[0]?.untilMs ? 'paused' : Promise.reject(error)),
+      (error: LockUnavailableError) => (error.causes[0]?.untilMs ? 'paused' : Promise.reject(error)),
     );
   return {
     store,
@@ -133,7 +134,9 @@ describe.each(LOSSES)('After %s, one Redis', (_, lose, report) => {
     const instance = await open(`redis://least:secret@127.0.0.1:${server.port}`);
     await lose(server);
     expect(await instance.ask()).toBe('paused');
-    expect(await on(server, (redis) => redis.acl('LOG'))).toEqual([]);
+    const refusals = (await on(server, (redis) => redis.acl('LOG'))) as unknown[][];
+    // Since Redis 7.2, the log also has the optional greeting of ioredis.
+    expect(refusals.filter((entry) => !entry.includes('client|setinfo'))).toEqual([]);
   });
 
   it('grants locks with `quarantine: 0`', async () => {
