@@ -15,7 +15,7 @@ export async function refuseOtherZones({ context, history, records, ownJobs }: M
   const host = ownJobs.host!;
   const methods = host.jobs
     .filter(({ hasOwnZone, trigger }) => !hasOwnZone && zonedScheduleOf(trigger))
-    .map(({ describe, trigger }) => ({ job: records.of(ownJobs.place(describe())), trigger }));
+    .map((each) => ({ job: records.of(ownJobs.place(each.describe())), trigger: each.trigger }));
   // Only the store knows which cron jobs call a method with `oncePerTick`.
   const mayHaveLoops = ownJobs.calledMethods.size > 0;
   if (methods.length === 0 && !mayHaveLoops) return;

@@ -115,10 +115,10 @@ export class KeptKeys {
     }
   }
 
-  #release(lock: HeldLock): Promise<boolean> | undefined {
+  async #release(lock: HeldLock): Promise<void> {
     const release = this.#releases.get(lock);
     this.#releases.delete(lock);
-    return release?.();
+    await release?.();
   }
 }
 
