@@ -25,6 +25,11 @@ describe('The output for locks', () => {
     ]);
   });
 
+  it('has room for more locks than a function can have arguments', () => {
+    const locks = Array.from({ length: 200_000 }, (_, index) => ({ locked: true, key: `code:${index}` }));
+    expect(formatTable(locks, NOW).trimEnd().split('\n')).toHaveLength(locks.length + 1);
+  });
+
   it('contains the number of nodes if there are several', () => {
     const text = formatTable(
       [
