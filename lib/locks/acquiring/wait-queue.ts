@@ -63,9 +63,14 @@ export class WaitQueue<Waiter extends QueuedCall> {
     this.#first ??= waiter;
   }
 
-  leave(waiter: Waiter, hasKey: boolean): void {
+  /** The call no longer counts as waiting. If it is the first, it stays that until `leave`. */
+  stopWaiting(waiter: Waiter): void {
     this.#waiters.delete(waiter);
     if (this.#waiters.size === 0) this.#timer.cancel();
+  }
+
+  leave(waiter: Waiter, hasKey: boolean): void {
+    this.stopWaiting(waiter);
     if (this.first !== waiter) return;
     const [next] = this.#waiters;
     this.#first = next;

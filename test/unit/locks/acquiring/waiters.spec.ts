@@ -153,3 +153,60 @@ describe('Readers that wait', () => {
     expect(await memory.inspect('a')).toMatchObject({ readers: 5 });
   });
 });
+
+describe('Calls that give up one after the other, faster than the store answers', () => {
+  /** Resolves while the answers to their attempts are outstanding. */
+  async function giveUp({ locks, store, runtime }: ReturnType<typeof manualLocks>, count: number) {
+    store.fail('acquire', 'late');
+    const controllers = Array.from({ length: count }, () => new AbortController());
+    const calls = controllers.map(({ signal }) => watch(locks.acquire('a', { wait: '1m', signal })));
+    for (const controller of controllers) {
+      controller.abort('gone');
+      await runtime.advance(0);
+    }
+    return calls;
+  }
+
+  it('end at once, and send two attempts together', async () => {
+    const world = manualLocks();
+    expect(await giveUp(world, 50)).toEqual(Array(50).fill({ outcome: { error: 'gone' } }));
+    expect(world.store.calls.acquire).toBe(2);
+  });
+
+  it('send no more attempts if each has ended before the next one begins', async () => {
+    const world = manualLocks();
+    for (let call = 0; call < 50; call++) await giveUp(world, 1);
+    expect(world.store.calls.acquire).toBe(2);
+  });
+
+  it.each([2, 3])('leave a free key to the next call, and do not count as waiting (%d calls)', async (count) => {
+    const world = manualLocks();
+    for (let round = 0; round < 2; round++) {
+      await giveUp(world, count);
+      const call = watch(world.locks.withLock('a', { wait: '1m', maxWaiting: 1 }, () => 'done'));
+      world.store.heal();
+      await world.runtime.advance(0);
+      expect(call.outcome).toEqual({ value: 'done' });
+    }
+  });
+
+  it('release a key that only the second attempt has got', async () => {
+    const world = manualLocks();
+    await world.memory.acquire('a', 'other', 100);
+    await giveUp(world, 1);
+    await world.runtime.advance(200);
+    await giveUp(world, 1);
+    expect(await world.memory.inspect('a')).toMatchObject({ locked: true });
+    world.store.heal();
+    await world.runtime.advance(0);
+    expect(await world.memory.inspect('a')).toMatchObject({ locked: false });
+  });
+
+  it('let a later call report the outage, instead of "busy"', async () => {
+    const world = manualLocks();
+    await giveUp(world, 2);
+    const call = watch(world.locks.acquire('a', { wait: '100ms' }));
+    await world.runtime.advance(30_000);
+    expect(call.outcome).toMatchObject({ error: { code: 'LOCK_UNAVAILABLE' } });
+  });
+});
