@@ -25,6 +25,9 @@ export class WaitQueue<Waiter extends QueuedCall> {
   #lastFailure: FailedAttempt | undefined = undefined;
   #isAnswered = false;
   readonly #waiters = new Set<Waiter>();
+  #exclusiveCalls = 0;
+  /** Readers that get the key together with the first call, unless that is refused. */
+  readonly #companions = new Set<Waiter>();
   /** Calls whose wait ended before the first answer. They keep waiting while the first call awaits the store. */
   readonly #overdue: Waiter[] = [];
   readonly #timer: DeadlineTimer;
@@ -36,12 +39,12 @@ export class WaitQueue<Waiter extends QueuedCall> {
     this.#timer = new DeadlineTimer(runtime, () => this.#onTimer(), { keepAlive: true });
   }
 
-  get waiters(): readonly Waiter[] {
-    return [...this.#waiters];
-  }
-
   get size(): number {
     return this.#waiters.size;
+  }
+
+  get hasOnlyReaders(): boolean {
+    return this.#exclusiveCalls === 0 && this.#first?.isReader !== false;
   }
 
   get first(): Waiter | undefined {
@@ -60,12 +63,15 @@ export class WaitQueue<Waiter extends QueuedCall> {
 
   join(waiter: Waiter): void {
     this.#waiters.add(waiter);
+    if (!waiter.isReader) this.#exclusiveCalls++;
     this.#first ??= waiter;
   }
 
   /** The call no longer counts as waiting. If it is the first, it stays that until `leave`. */
   stopWaiting(waiter: Waiter): void {
-    this.#waiters.delete(waiter);
+    if (!this.#waiters.delete(waiter)) return;
+    if (waiter.isReader) this.#companions.delete(waiter);
+    else this.#exclusiveCalls--;
     if (this.#waiters.size === 0) this.#timer.cancel();
   }
 
@@ -115,6 +121,17 @@ export class WaitQueue<Waiter extends QueuedCall> {
     return owner;
   }
 
+  addCompanion(reader: Waiter): void {
+    this.#companions.add(reader);
+  }
+
+  /** Returns each companion only once, so that a refusal costs the same however many readers wait. */
+  takeCompanions(): readonly Waiter[] {
+    const companions = [...this.#companions];
+    this.#companions.clear();
+    return companions;
+  }
+
   /** Makes a call whose wait is over due again after the first answer. */
   keepUntilAnswer(waiter: Waiter): void {
     this.#overdue.push(waiter);
@@ -132,9 +149,12 @@ export class WaitQueue<Waiter extends QueuedCall> {
 
   /** Returns the calls with `mode: 'shared'` that wait before the first exclusive one. */
   #leadingReaders(): readonly Waiter[] {
-    const { waiters } = this;
-    const end = waiters.findIndex(({ isReader }) => !isReader);
-    return end < 0 ? waiters : waiters.slice(0, end);
+    const readers: Waiter[] = [];
+    for (const waiter of this.#waiters) {
+      if (!waiter.isReader) break;
+      readers.push(waiter);
+    }
+    return readers;
   }
 
   /** Must be called when the `dueAt` of a waiter has become earlier. */
@@ -144,7 +164,7 @@ export class WaitQueue<Waiter extends QueuedCall> {
 
   #onTimer(): void {
     const now = this.runtime.clock.monotonic();
-    for (const waiter of this.waiters) if (waiter.dueAt <= now) waiter.onDue();
+    for (const waiter of [...this.#waiters]) if (waiter.dueAt <= now) waiter.onDue();
     let next = Number.POSITIVE_INFINITY;
     for (const { dueAt } of this.#waiters) next = Math.min(next, dueAt);
     this.#timer.schedule(next);

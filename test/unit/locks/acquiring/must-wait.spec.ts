@@ -1,5 +1,6 @@
-import { describe, expect, it } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
 import { MOST_SPLIT_VOTES } from '../../../../lib/locks/acquiring/acquirer.js';
+import { Waiter } from '../../../../lib/locks/acquiring/waiter.js';
 import { withSettings, type LockOptions } from '../../../../lib/locks/lock.options.js';
 import { manualLocks } from '../../../support/locks/manual-locks.js';
 
@@ -63,5 +64,31 @@ describe('A call must wait', () => {
     ask('call', { once: 'work', rememberFor: '1d' });
     await runtime.advance(1);
     expect([...waiting]).toEqual(['call']);
+  });
+});
+
+describe('Readers that arrive together, and give up one by one', () => {
+  /** Counts how often a queue looks at one of its calls, or reports that it must wait. */
+  async function stepsForEachReader(readers: number): Promise<number> {
+    const { runtime, memory, locks } = manualLocks();
+    await memory.acquire('a', 'writer', 600_000);
+    const isReader = jest.spyOn(Waiter.prototype, 'isReader', 'get');
+    const onMustWait = jest.fn();
+    const controllers = Array.from({ length: readers }, () => new AbortController());
+    for (const { signal } of controllers) {
+      locks.acquire('a', withSettings({ ...SHARED, wait: '1m', signal }, { onMustWait })).catch(() => undefined);
+    }
+    for (const controller of controllers) {
+      await runtime.advance(0);
+      controller.abort();
+    }
+    const steps = isReader.mock.calls.length + onMustWait.mock.calls.length;
+    isReader.mockRestore();
+    return steps / readers;
+  }
+
+  it('each cost the same, however many they are', async () => {
+    const few = await stepsForEachReader(20);
+    expect(await stepsForEachReader(400)).toBeLessThan(1.1 * few);
   });
 });
