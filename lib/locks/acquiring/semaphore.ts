@@ -4,9 +4,13 @@ import type { FailedAttempt } from './acquirer.js';
 import type { HeldLock } from '../holding/held-lock.js';
 import type { LockSettings } from '../lock.options.js';
 import { SlotFinder, type SlotContext } from './slot-finder.js';
+import { SlotOrder } from './slot-order.js';
 import { SlotQueue, type SlotCaller } from './slot-queue.js';
 import { SlotSurveyor } from './slot-surveyor.js';
 import type { Wait, Waiters } from './waiters.js';
+
+/** Each takes a few kB at most. A semaphore whose order is forgotten only needs a survey again. */
+const MOST_ORDERS = 1024;
 
 /**
  * The calls of a manager with the option `slots`. Each slot is an ordinary lock with its own key, so every store
@@ -14,6 +18,8 @@ import type { Wait, Waiters } from './waiters.js';
  */
 export class Semaphores {
   readonly #finders = new Map<string, SlotFinder>();
+  /** The one that was used last comes last. */
+  readonly #orders = new Map<string, SlotOrder>();
   readonly #queues = new Map<string, SlotQueue>();
   readonly #surveyor: SlotSurveyor;
 
@@ -24,7 +30,9 @@ export class Semaphores {
   /** Takes a free slot, if there is one. */
   async search(key: string, settings: LockSettings, isNeeded = (): boolean => true): Promise<HeldLock | FailedAttempt> {
     const name = `${settings.slots} ${key}`;
-    const finder = this.#finders.get(name) ?? new SlotFinder(key, settings.slots!, this.context, this.#surveyor);
+    const finder =
+      this.#finders.get(name) ??
+      new SlotFinder(key, settings.slots!, this.context, this.#surveyor, this.#useOrder(name, settings.slots!));
     this.#finders.set(name, finder);
     finder.searches++;
     try {
@@ -32,6 +40,15 @@ export class Semaphores {
     } finally {
       if (--finder.searches === 0) this.#finders.delete(name);
     }
+  }
+
+  #useOrder(name: string, slots: number): SlotOrder {
+    const orders = this.#orders;
+    const order = orders.get(name) ?? new SlotOrder(slots, this.context.runtime.random);
+    orders.delete(name);
+    orders.set(name, order);
+    if (orders.size > MOST_ORDERS) orders.delete(orders.keys().next().value!);
+    return order;
   }
 
   wait(key: string, caller: SlotCaller): Wait {

@@ -5,6 +5,7 @@ import type { LockStore } from '../../stores/lock-store.js';
 import { isFailedAttempt, type Acquirer, type FailedAttempt } from './acquirer.js';
 import type { HeldLock } from '../holding/held-lock.js';
 import type { LockSettings } from '../lock.options.js';
+import type { SlotOrder } from './slot-order.js';
 import type { SlotSurveyor, Survey } from './slot-surveyor.js';
 
 export interface SlotContext {
@@ -12,6 +13,9 @@ export interface SlotContext {
   readonly runtime: Runtime;
   readonly acquirer: Acquirer;
 }
+
+/** A further attempt costs a round trip, and a survey a request for each slot. So only a large semaphore is worth more. */
+const SLOTS_PER_GUESS = 32;
 
 /**
  * Looks for free slots of one semaphore. A search tries one slot. If that is taken, it reads all slots at once, and goes
@@ -21,8 +25,6 @@ export class SlotFinder {
   /** How many searches are running. */
   searches = 0;
   readonly #keys: readonly string[];
-  /** The slot to try next, so that parallel searches try different ones. Each process begins at a random one. */
-  #next: number;
   #survey: Survey | undefined;
 
   constructor(
@@ -30,40 +32,41 @@ export class SlotFinder {
     slots: number,
     private readonly context: SlotContext,
     private readonly surveyor: SlotSurveyor,
+    private readonly order: SlotOrder,
   ) {
     this.#keys = slotKeys(key, slots);
-    this.#next = Math.floor(context.runtime.random.fraction() * slots);
   }
 
   /** @param isNeeded whether anyone still waits for the outcome */
   async search(settings: LockSettings, isNeeded: () => boolean): Promise<HeldLock | FailedAttempt> {
     const { acquirer, store, runtime } = this.context;
     const refusals: Refusal[] = [];
-    let candidates = [...this.#keys.keys()];
+    const candidates = new Set(this.#keys.keys());
+    let guesses = Math.ceil(this.#keys.length / SLOTS_PER_GUESS);
     let lateSurvey: Survey | undefined;
-    while (candidates.length > 0 && isNeeded()) {
-      const index = candidates.find((each) => each >= this.#next) ?? candidates[0]!;
+    while (candidates.size > 0 && isNeeded()) {
+      const index = this.order.takeNext(candidates);
       const outdated = this.#survey;
-      this.#next = index + 1;
       const sentAt = runtime.clock.monotonic();
       const outcome = await acquirer.attempt([this.#keys[index]!], settings);
       if (!isFailedAttempt(outcome) || isUnknown(outcome)) return outcome;
       refusals.push(outcome);
-      candidates = candidates.filter((each) => each !== index);
-      if (candidates.length < 2 || !store.inspect || !isNeeded()) continue;
-      const tryingAllMs = (runtime.clock.monotonic() - sentAt) * candidates.length;
+      candidates.delete(index);
+      if (candidates.size < 2 || !store.inspect || !isNeeded()) continue;
+      if (--guesses > 0 && this.order.expectsFreeSlot) continue;
+      const tryingAllMs = (runtime.clock.monotonic() - sentAt) * candidates.size;
       // Searches share a survey that began after their attempt.
-      if (!lateSurvey && this.#survey === outdated) {
-        this.#survey = this.surveyor.start(this.#keys, settings.ttlMs, tryingAllMs);
-      }
+      const startsSurvey = !lateSurvey && this.#survey === outdated;
+      if (startsSurvey) this.#survey = this.surveyor.start(this.#keys, settings.ttlMs, tryingAllMs);
       const survey: Survey = lateSurvey ?? this.#survey!;
       if (!(await survey.isInTime)) lateSurvey = survey;
-      candidates = candidates.filter((each) => {
-        const state = survey.states[each];
-        if (!state?.locked || acquirer.isUnanswered(state.owner)) return true;
+      if (startsSurvey) this.order.surveyed((slot) => survey.states[slot]?.locked === false);
+      for (const slot of candidates) {
+        const state = survey.states[slot];
+        if (!state?.locked || acquirer.isUnanswered(state.owner)) continue;
         refusals.push({ kind: 'busy', retryAfterMs: state.remainingMs });
-        return false;
-      });
+        candidates.delete(slot);
+      }
     }
     return allTaken(this.key, this.#keys.length, refusals);
   }
