@@ -6,9 +6,10 @@ import { LockLoan, type LoanOffer } from '../../locks/holding/lock-loan.js';
 import { currentLink, runInScope, type Link } from '../../locks/holding/lock-scope.js';
 import type { WithLockOptions } from '../../locks/lock.options.js';
 import type { Lock } from '../../locks/lock.js';
+import type { LockManager } from '../../manager/lock-manager.js';
 import { logger } from '../call-logger.js';
-import type { MethodCall } from '../calls/method-call.js';
 import type { HandlerAttempt } from './handler-attempt.js';
+import type { HttpResponse } from './http-response.js';
 import type { InterceptorChain } from './interceptor-chain.js';
 
 /** An interceptor may never end, and a client must not be able to keep a key busy by leaving. */
@@ -17,6 +18,14 @@ const LONGEST_WAIT_MS = 30_000;
 type Keys = string | readonly string[];
 type Outcome = PromiseSettledResult<unknown>;
 type Work = (lock: Lock) => Promise<unknown>;
+
+/** The call of a `@WithLock` method. */
+interface MethodCall {
+  readonly manager: LockManager;
+  /** Undefined unless the method handles a request. */
+  readonly response: HttpResponse | undefined;
+  readonly instanceName: string;
+}
 
 /** One call of the handler. */
 interface Run {
