@@ -58,7 +58,7 @@ const mikroOrmManager: Hook = {
 
 /** Some drivers of Drizzle, such as postgres.js, commit where the transaction itself doesn't show it. */
 const drizzleDatabase: Hook = {
-  methods: ['$with', 'selectDistinct'],
+  methods: ['selectDistinct', 'transaction'],
   targetOf: (db) => (db.resultKind === 'sync' ? undefined : db.session),
   install: (session) => watchDrizzleTransactions(session),
 };
