@@ -78,7 +78,8 @@ export class TransactionCall {
     }
     if (claim) return around.find(({ watch }) => watch === claim.watch);
     const isSavedElsewhere = scope.hasCommitted && this.#writes === this.#writesBefore;
-    return isSavedElsewhere ? undefined : around[0];
+    // Work that its caller doesn't await can end after the commit.
+    return isSavedElsewhere || around[0]?.watch.hasCommitted ? undefined : around[0];
   }
 
   get #writes(): number {

@@ -26,6 +26,10 @@ export class TransactionWatch {
     return this.#state === 'open';
   }
 
+  get hasCommitted(): boolean {
+    return this.#state === 'committed';
+  }
+
   /** The number of statements that may have changed data. It stays 0 if the library doesn't show its statements. */
   get writes(): number {
     return this.#writes;

@@ -128,6 +128,18 @@ describe('A key that a transaction keeps', () => {
     expect(await runs('a', once('pay'))).toBe(true);
   });
 
+  it.each([
+    ['commit', false],
+    ['rollBack', true],
+  ] as const)(
+    'saves the marker of work that outlasts the transaction only after a commit (%s)',
+    async (end, runsAgain) => {
+      const { call, runs, tx } = start();
+      await call(tx, 'a', once('mail'), () => tx[end]());
+      expect(await runs('a', once('mail'))).toBe(runsAgain);
+    },
+  );
+
   it('ends the wait of two transactions that have their keys in opposite order', async () => {
     const { call, runtime, tx } = start();
     const other = new FakeTransaction();
