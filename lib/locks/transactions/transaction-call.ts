@@ -27,6 +27,8 @@ export class TransactionCall {
   #lenders: readonly HeldLock[] | undefined;
   #around: readonly KeptKeys[];
   #writesBefore = 0;
+  /** The locks that the call has left to open transactions. */
+  #kept: readonly HeldLock[] = [];
 
   constructor(
     private readonly transactions: OpenTransactions,
@@ -72,7 +74,8 @@ export class TransactionCall {
     if (settings.mode === 'shared' || lock.hasEnded || (claim && settings.once === undefined)) return undefined;
     if (claim === 'own') return undefined;
     const around = claim?.watch?.isOpen ? [this.transactions.keptBy(claim.watch)] : this.#around;
-    for (const held of this.#lenders ?? [lock]) {
+    if (around.some(({ watch }) => watch.isOpen)) this.#kept = [...new Set(this.#lenders ?? [lock])];
+    for (const held of this.#kept) {
       this.transactions.keptLocks.add(held);
       for (const kept of around) kept.keep(held);
     }
@@ -80,6 +83,11 @@ export class TransactionCall {
     const isSavedElsewhere = scope.hasCommitted && this.#writes === this.#writesBefore;
     // Work that its caller doesn't await can end after the commit.
     return isSavedElsewhere || around[0]?.watch.hasCommitted ? undefined : around[0];
+  }
+
+  /** A release shows whether the store still had the lock. Without one, a renewal must show that before the commit. */
+  async confirmKept(): Promise<void> {
+    await Promise.all(this.#kept.filter((lock) => !lock.hasEnded).map((lock) => lock.requestRenewal()));
   }
 
   get #writes(): number {

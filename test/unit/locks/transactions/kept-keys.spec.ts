@@ -4,6 +4,7 @@ import {
   claimFence,
   fencedTransaction,
   LockBusyError,
+  LockLostError,
   LockManager,
   LockOptionsError,
   WithLock,
@@ -139,6 +140,23 @@ describe('A key that a transaction keeps', () => {
       expect(await runs('a', once('mail'))).toBe(runsAgain);
     },
   );
+
+  it.each([0, 1])('fails a call before the commit if its key was taken (earlier calls: %i)', async (earlierCalls) => {
+    const { call, memory, tx } = start();
+    if (earlierCalls > 0) await call(tx, 'a', {});
+    await expect(call(tx, 'a', {}, () => steal(memory, 'a'))).rejects.toThrow(LockLostError);
+  });
+
+  it('aborts the signal of work that has thrown at once', async () => {
+    const { call, tx } = start();
+    let signal: AbortSignal | undefined;
+    const fail = (lock: Lock): never => {
+      ({ signal } = lock);
+      throw new Error('empty');
+    };
+    await expect(call(tx, 'a', {}, fail)).rejects.toThrow('empty');
+    expect(signal?.aborted).toBe(true);
+  });
 
   it('ends the wait of two transactions that have their keys in opposite order', async () => {
     const { call, runtime, tx } = start();
