@@ -9,18 +9,18 @@ import { ownerOf } from './kept-keys.js';
 /**
  * Returns a lock on keys that a transaction keeps. It has its own signal, options and `once`, like any other lock.
  * @param lenders the kept lock of each key
+ * @param fencingToken no earlier holder of any of these keys had a higher one
  * @param onRelease called once, at the release
  */
 export function borrowLock(
   keys: Keys,
   settings: LockSettings,
   lenders: readonly HeldLock[],
+  fencingToken: number,
   context: HeldLockContext,
   onRelease: () => Promise<unknown>,
 ): HeldLock {
   const owners = keys.map((key, index) => ownerOf(lenders[index]!, key));
-  // No earlier holder of any of these keys had a higher token.
-  const fencingToken = lenders.reduce((highest, { token }) => Math.max(highest, token), 0);
   const at = now(context.clock);
   const client = new LenderClient(lenders, onRelease);
   const transfer = async (): Promise<never> => {

@@ -5,6 +5,7 @@ import type { LockEventReporter } from '../lock-events.js';
 import type { LockSettings } from '../lock.options.js';
 import type { Shutdown } from '../shutdown/shutdown.js';
 import { KeptKeys, type KeepingContext } from './kept-keys.js';
+import { KeptTokens } from './kept-tokens.js';
 import type { ObservedTransaction, TransactionWatch } from './transaction-watch.js';
 
 const UNSEEN_END =
@@ -26,9 +27,12 @@ export class OpenTransactions {
   readonly #keptKeys = new WeakMap<TransactionWatch, KeptKeys>();
   /** The locks that have lasted beyond their work for a transaction. */
   readonly keptLocks = new WeakSet<HeldLock>();
+  readonly tokens: KeptTokens;
   #findCurrent: () => readonly ObservedTransaction[] = () => [];
 
-  constructor(readonly context: TransactionContext) {}
+  constructor(readonly context: TransactionContext) {
+    this.tokens = new KeptTokens(context.borrowing.capabilities, context.runtime);
+  }
 
   /** @param find returns the transactions of the running code, as `@Transactional()` begins them */
   searchWith(find: () => readonly ObservedTransaction[]): void {

@@ -145,8 +145,9 @@ export class TransactionCall {
     const signal = settings.signal ? AbortSignal.any([settings.signal, stopped.signal]) : stopped.signal;
     const borrow = async (): Promise<HeldLock> => {
       await turns.take(turn, keys, { ...settings, signal });
+      const token = await this.transactions.tokens.combine(keys, lenders);
       this.#lenders = lenders;
-      return borrowLock(keys, settings, lenders, this.transactions.context.borrowing, giveBack);
+      return borrowLock(keys, settings, lenders, token, this.transactions.context.borrowing, giveBack);
     };
     try {
       return await source.wait(borrow(), (reason) => stopped.abort(reason));

@@ -158,6 +158,17 @@ describe('A key that a transaction keeps', () => {
     expect(signal?.aborted).toBe(true);
   });
 
+  it('never gives a key a lower token than an earlier call had', async () => {
+    const { call, tx } = start();
+    const tokenOf = (caller: unknown, keys: string[]) => call(caller, keys, {}, (lock) => lock.fencingToken);
+    await call(tx, 'a', {});
+    for (let calls = 0; calls < 3; calls++) await call(undefined, 'b', {});
+    const ofBoth = (await tokenOf(tx, ['a', 'b'])) as number;
+    expect(await tokenOf(tx, ['a'])).toBe(ofBoth);
+    await tx.commit();
+    expect(await tokenOf(undefined, ['a'])).toBeGreaterThan(ofBoth);
+  });
+
   it('ends the wait of two transactions that have their keys in opposite order', async () => {
     const { call, runtime, tx } = start();
     const other = new FakeTransaction();
