@@ -236,6 +236,11 @@ export class HeldLock extends Lock implements LivingLock {
     return this.releaseWith(() => this.#context.client.release(this, 0));
   }
 
+  /** Takes over the rest of the `minHold` of a call that has borrowed its keys. */
+  keepFor(ms: number): void {
+    this.#lease.keepFor(ms, now(this.#context.clock));
+  }
+
   /** Asks the work to stop for a shutdown. */
   interrupt(): void {
     this.#life.interrupt();
@@ -346,6 +351,11 @@ export class HeldLock extends Lock implements LivingLock {
   /** How long the lock has been held, or was held until its release began or its loss was noticed, in ms. */
   get heldMs(): number {
     return (this.#life.state.endedAt ?? this.#context.clock.monotonic()) - this.heldSince.monotonic;
+  }
+
+  /** How much of its `minHold` is left, in ms. */
+  get keepForMs(): number {
+    return this.#lease.keepForMs(now(this.#context.clock));
   }
 
   /** When the key is free if its release fails, in ms since 1970. */

@@ -21,6 +21,7 @@ export class Lease {
   #startsAt: Timestamp;
   #nextRenewalFrom: Timestamp;
   #nextRenewalAfterMs: number;
+  #minHoldMs: number;
 
   /** @param sentAt when the request that got the lock was sent */
   constructor(
@@ -28,6 +29,7 @@ export class Lease {
     sentAt: Timestamp,
   ) {
     this.heldSince = sentAt;
+    this.#minHoldMs = settings.minHoldMs;
     this.#startsAt = sentAt;
     this.#nextRenewalFrom = sentAt;
     this.#nextRenewalAfterMs = this.intervalMs;
@@ -72,8 +74,13 @@ export class Lease {
 
   /** How long the key has to stay taken after a release, because of `minHold`. */
   keepForMs(at: Timestamp): number {
-    const { minHoldMs } = this.settings;
+    const minHoldMs = this.#minHoldMs;
     return minHoldMs > 0 ? Math.max(0, monotonicEnd(this.heldSince, minHoldMs, at) - at.monotonic) : 0;
+  }
+
+  /** Raises `minHold`, so that the key stays taken for this long from now on. */
+  keepFor(ms: number, at: Timestamp): void {
+    if (ms > 0) this.#minHoldMs += Math.max(0, at.monotonic + ms - monotonicEnd(this.heldSince, this.#minHoldMs, at));
   }
 
   /**

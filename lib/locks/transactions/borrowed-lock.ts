@@ -61,7 +61,8 @@ class LenderClient implements LockClient {
     return this.#isValid;
   }
 
-  async release(): Promise<boolean> {
+  async release(_lock: unknown, keepForMs = 0): Promise<boolean> {
+    for (const lender of this.lenders) lender.keepFor(keepForMs);
     const wasValid = this.#isValid;
     await this.onRelease();
     return wasValid;

@@ -1,4 +1,5 @@
 import { LockBusyError, LockDoneError, LockReentryError } from '../../common/errors.js';
+import { pause } from '../../common/promises.js';
 import type { Keys } from '../acquiring/acquirer.js';
 import type { HeldLock } from '../holding/held-lock.js';
 import type { LockScope } from '../holding/lock-scope.js';
@@ -44,7 +45,7 @@ export class TransactionCall {
     this.#lenders = undefined;
     for (let request = settings; ;) {
       const [first, ...others] = keys.filter((key) => !this.#lockOf(key));
-      if (first === undefined) return this.#borrow(keys, settings, source);
+      if (first === undefined) return this.#borrow(keys, settings, source, waitEndsAt);
       const isWhole = others.length + 1 === keys.length;
       // A transaction keeps only exclusive locks, and the borrowed lock has the marker.
       const further: LockSettings = { ...request, mode: 'exclusive', once: undefined };
@@ -131,7 +132,7 @@ export class TransactionCall {
     if (loss) throw loss;
   }
 
-  async #borrow(keys: Keys, settings: LockSettings, source: KeySource): Promise<HeldLock> {
+  async #borrow(keys: Keys, settings: LockSettings, source: KeySource, waitEndsAt: number): Promise<HeldLock> {
     const { turns } = this.#keeperOf(keys[0])!;
     const lenders = keys.map((key) => this.#lockOf(key)!);
     // The call needs its keys also if the transaction ends first.
@@ -145,6 +146,7 @@ export class TransactionCall {
     const signal = settings.signal ? AbortSignal.any([settings.signal, stopped.signal]) : stopped.signal;
     const borrow = async (): Promise<HeldLock> => {
       await turns.take(turn, keys, { ...settings, signal });
+      await this.#awaitMinHold(keys, lenders, waitEndsAt, signal);
       const token = await this.transactions.tokens.combine(keys, lenders);
       this.#lenders = lenders;
       return borrowLock(keys, settings, lenders, token, this.transactions.context.borrowing, giveBack);
@@ -156,5 +158,22 @@ export class TransactionCall {
       const waitedMs = Math.max(settings.waitMs, settings.ttlMs);
       throw error instanceof LockReentryError ? new LockBusyError(keys[0], undefined, waitedMs) : error;
     }
+  }
+
+  /** `minHold` limits how often work runs, so it also applies to the calls of one transaction. */
+  async #awaitMinHold(
+    keys: Keys,
+    lenders: readonly HeldLock[],
+    waitEndsAt: number,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const { runtime } = this.transactions.context;
+    const times = lenders.map(({ keepForMs }) => Math.ceil(keepForMs));
+    const leftMs = Math.max(...times);
+    if (leftMs === 0) return;
+    if (runtime.clock.monotonic() + leftMs > waitEndsAt)
+      throw new LockBusyError(keys[times.indexOf(leftMs)]!, leftMs, 0, { released: true });
+    await pause(runtime, leftMs, signal);
+    signal.throwIfAborted();
   }
 }

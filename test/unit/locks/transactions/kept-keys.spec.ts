@@ -169,6 +169,22 @@ describe('A key that a transaction keeps', () => {
     expect(await tokenOf(undefined, ['a'])).toBeGreaterThan(ofBoth);
   });
 
+  it('applies `minHold` to the calls of its transaction, and after its end', async () => {
+    const { call, locks, runtime, tx } = start();
+    await call(tx, 'a', { minHold: '1m' });
+    await expect(call(tx, 'a', {})).rejects.toMatchObject({ released: true, retryAfterMs: 60_000 });
+    const second = watch(call(tx, 'a', { minHold: '1m', wait: '2m' }, () => 'sent'));
+    await runtime.advance(59_000);
+    expect(second.outcome).toBe('pending');
+    await runtime.advance(2000);
+    expect(second.outcome).toEqual({ value: 'sent' });
+    await tx.commit();
+    await runtime.advance(58_000);
+    expect(await locks.isLocked('a')).toBe(true);
+    await runtime.advance(2000);
+    expect(await locks.isLocked('a')).toBe(false);
+  });
+
   it('ends the wait of two transactions that have their keys in opposite order', async () => {
     const { call, runtime, tx } = start();
     const other = new FakeTransaction();
