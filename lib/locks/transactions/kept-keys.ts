@@ -28,8 +28,9 @@ export class KeptKeys {
   readonly turns: ReentryTurns;
   readonly #locks = new Map<string, HeldLock>();
   readonly #releases = new Map<HeldLock, () => Promise<boolean>>();
-  /** By the first key of their work. */
-  readonly #markers = new Map<string, Marker[]>();
+  readonly #markers: Marker[] = [];
+  /** By the first key and each name of their work, because an import can have thousands. */
+  readonly #markersByName = new Map<string, Marker[]>();
   readonly #waiters = new Set<() => void>();
 
   constructor(
@@ -62,18 +63,18 @@ export class KeptKeys {
   }
 
   markAfterCommit(lock: HeldLock, settings: LockSettings): void {
-    const markers = this.#markers.get(lock.key) ?? [];
-    markers.push({ lock, settings, work: this.watch.workEnded() });
-    this.#markers.set(lock.key, markers);
+    const marker = { lock, settings, work: this.watch.workEnded() };
+    this.#markers.push(marker);
+    for (const name of namesOf(lock.key, settings)) {
+      this.#markersByName.set(name, [...(this.#markersByName.get(name) ?? []), marker]);
+    }
   }
 
   /** Whether the transaction has this work already, although the store has no marker yet. */
   hasDone(keys: readonly string[], settings: LockSettings): boolean {
-    const names = namesOf(settings);
-    const isSame = (marker: Marker): boolean =>
-      namesOf(marker.settings).some((name) => names.includes(name)) &&
-      (settings.usesFirstKeyOnly === true || JSON.stringify(marker.lock.keys) === JSON.stringify(keys));
-    return this.#markers.get(keys[0]!)?.some((marker) => !marker.work.isUndone && isSame(marker)) ?? false;
+    const isSame = ({ lock, work }: Marker): boolean =>
+      !work.isUndone && (settings.usesFirstKeyOnly === true || JSON.stringify(lock.keys) === JSON.stringify(keys));
+    return namesOf(keys[0]!, settings).some((name) => this.#markersByName.get(name)?.some(isSame));
   }
 
   async #end(): Promise<void> {
@@ -88,7 +89,7 @@ export class KeptKeys {
   }
 
   #saveMarkers(): Promise<unknown> {
-    const saved = [...this.#markers.values()].flat().filter(({ work }) => !work.isUndone);
+    const saved = this.#markers.filter(({ work }) => !work.isUndone);
     return Promise.all(saved.map((marker) => this.#save(marker)));
   }
 
@@ -126,6 +127,6 @@ export function ownerOf({ keys, owner, owners }: HeldLock, key: string): string 
   return owners?.[keys.indexOf(key)] ?? owner;
 }
 
-function namesOf({ once, aliases = [] }: LockSettings): (string | undefined)[] {
-  return [once, ...aliases];
+function namesOf(key: string, { once, aliases = [] }: LockSettings): string[] {
+  return [once, ...aliases].map((name) => JSON.stringify([key, name]));
 }
