@@ -1,7 +1,9 @@
 /** Both are conditions, because only the caller knows which locks it has taken with `acquire` or in another service. */
 const NESTED_LOCKS =
   'If this code holds another lock, two calls may wait for each other, and no `wait` is long enough. Take nested locks in the same order everywhere.';
-const OWN_LOCK = 'If this code has taken the same key with `acquire`, use that lock instead of a second one.';
+const OWN_LOCK =
+  'If this code has taken the same key with `acquire`, use that lock instead of a second one. ' +
+  'If its open transaction keeps the key, pass that transaction to this call, or make the call after the commit.';
 
 export function adviseOnBusyKey(
   waitedMs: number,

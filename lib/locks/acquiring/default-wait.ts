@@ -47,7 +47,7 @@ export class DefaultWaits {
     readonly runtime: Runtime,
     readonly waiters: Pick<Waiters, 'lastFailureOf'>,
     readonly heldLocks: Iterable<HeldLock>,
-    readonly transactions: Pick<OpenTransactions, 'findCurrent'>,
+    readonly transactions: Pick<OpenTransactions, 'findCurrent' | 'keptLocks'>,
   ) {}
 
   /**
@@ -120,8 +120,10 @@ export class HandlerCall {
     if (findScope(({ handle, lock }) => !lock.isElection && !isReleased(handle) && !handle.loss)) return true;
     const mayBelongToCaller = (lock: HeldLock): boolean =>
       lock.heldSince.monotonic <= startedAt && (handling.mayBeAwaited || waits.handlingOfLock.get(lock) === handling);
-    const fromAcquire = [...waits.heldLocks].filter((lock) => !lock.hasScope && !lock.isElection && !lock.loss);
-    if (fromAcquire.some(mayBelongToCaller)) return true;
+    // No async context shows who has a lock from `acquire`, or one that a transaction in an argument keeps.
+    const isUnseen = (lock: HeldLock): boolean => !lock.hasScope || waits.transactions.keptLocks.has(lock);
+    const unseen = [...waits.heldLocks].filter((lock) => isUnseen(lock) && !lock.isElection && !lock.loss);
+    if (unseen.some(mayBelongToCaller)) return true;
     const ofArguments = this.settings.findTransactions?.() ?? [];
     return [...waits.transactions.findCurrent(), ...handling.findTransactions(), ...ofArguments].some(isOpen);
   }

@@ -12,9 +12,10 @@ import {
   type LockDefaults,
   type WithLockDecoratorOptions,
 } from 'nestjs-fenced-lock';
-import { FaultyStore, LockingTestingModule, ManualRuntime } from 'nestjs-fenced-lock/testing';
+import { FaultyStore, LockingTestingModule, ManualRuntime, withLocks } from 'nestjs-fenced-lock/testing';
 import { map, type Observable } from 'rxjs';
 import { eventually } from '../../support/eventually.js';
+import { FakeTransaction } from '../../support/locks/fake-transaction.js';
 import { watch } from '../../support/locks/manual-locks.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 
@@ -243,6 +244,23 @@ describe('A listener', () => {
     await lock.release();
     await release();
     expect(handled).toEqual(expected);
+  });
+
+  it('waits for only one ttl for a key that the transaction of its sender may keep', async () => {
+    const { emitter, clock, locks, release, errors } = await start('Listener');
+    class Orders {
+      @WithLock('customer')
+      async save(_tx: unknown): Promise<void> {}
+    }
+    await release();
+    const tx = new FakeTransaction();
+    await withLocks(new Orders(), locks).save(tx);
+    const sent = watch(emitter.emitAsync('ordered', new Ordered(1)));
+    await clock.advance(TTL_MS);
+    const { outcome } = sent;
+    await tx.commit();
+    expect(outcome).not.toBe('pending');
+    expect(errors).toContainEqual(expect.stringContaining('pass that transaction to this call'));
   });
 
   it('waits for only one ttl for a key that it has taken with `acquire` itself', async () => {
