@@ -1,5 +1,5 @@
 import { LockOptionsError } from '../common/errors.js';
-import { isValidUnicode, toKeys } from '../common/lock-key.js';
+import { isValidUnicode, toKeys, withLowerCaseIds } from '../common/lock-key.js';
 import { invalidNumber } from '../common/options.js';
 import type { KeyQuery } from '../stores/lock-store.js';
 import type { LockCallContext } from './lock-call.js';
@@ -59,9 +59,10 @@ function toKeyQuery(query: LockQuery): KeyQuery {
   if (!Number.isSafeInteger(limit) || limit < 1 || limit > HIGHEST_LIMIT) {
     throw invalidNumber('limit', limit, `give a whole number from 1 to ${HIGHEST_LIMIT}.`);
   }
-  if (cursor === undefined) return { prefix, limit };
+  const storedPrefix = withLowerCaseIds(prefix);
+  if (cursor === undefined) return { prefix: storedPrefix, limit };
   if (typeof cursor !== 'string' || cursor.length > LONGEST_CURSOR) {
     throw new LockOptionsError('cursor', cursor, 'give the cursor of the previous page.');
   }
-  return { prefix, limit, cursor };
+  return { prefix: storedPrefix, limit, cursor };
 }

@@ -63,6 +63,7 @@ describe('The same id', () => {
     ];
     for (const call of calls) await expect(call()).rejects.toMatchObject({ code: 'LOCK_BUSY' });
     expect(await locks.isLocked(`ticket:${upper}`)).toBe(true);
+    expect((await locks.list({ prefix: `ticket:${upper}` })).locks).toHaveLength(1);
   });
 
   it('is one `once` name in upper and lower case', async () => {
