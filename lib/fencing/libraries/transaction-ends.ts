@@ -1,4 +1,5 @@
-import { setImmediate } from '../../common/runtime.js';
+import { waitAtMost } from '../../common/promises.js';
+import { setImmediate, systemRuntime } from '../../common/runtime.js';
 import { TransactionWatch } from '../../locks/transactions/transaction-watch.js';
 import { intercept, type Interceptor, type Interceptors } from '../transactions/interceptors.js';
 
@@ -17,10 +18,14 @@ const watches = new WeakMap<object, TransactionWatch>();
 const watchedSavepoints = new WeakSet<object>();
 
 /** Returns the watch of `target`, and calls `begin` for a new one. */
-function watchOnce(target: object, begin: (watch: TransactionWatch) => void): TransactionWatch {
+function watchOnce(
+  target: object,
+  begin: (watch: TransactionWatch) => void,
+  unused?: TransactionWatch,
+): TransactionWatch {
   const known = watches.get(target);
   if (known) return known;
-  const watch = new TransactionWatch();
+  const watch = unused ?? new TransactionWatch();
   begin(watch);
   watches.set(target, watch);
   return watch;
@@ -141,18 +146,43 @@ function releases(watch: TransactionWatch): Interceptor {
   };
 }
 
-/** Only the connection is the same for the copies and savepoints of a transaction. Rejects after its end. */
-export function watchKysely(trx: any): Promise<TransactionWatch> {
-  return trx.getExecutor().provideConnection(async (connection: object) =>
-    watchOnce(connection, (watch) =>
-      interceptUntilEnd(connection, watch, {
-        executeQuery: readStatements(watch),
-        // Some dialects end a transaction without a statement.
-        commitTransaction: endsWith(watch, true),
-        rollbackTransaction: (call, args) => (args[0] ? call(args) : endsWith(watch, false)(call, args)),
-      }),
-    ),
-  );
+/** How long the first locked call in a transaction of Kysely waits for its connection. */
+const KYSELY_WAIT_MS = 1000;
+const kyselyWatches = new WeakMap<object, Promise<TransactionWatch>>();
+
+export function watchKysely(trx: object): Promise<TransactionWatch> {
+  const watch = kyselyWatches.get(trx) ?? findKyselyWatch(trx);
+  kyselyWatches.set(trx, watch);
+  return watch;
+}
+
+/**
+ * Only the connection is the same for the copies and savepoints of a transaction. But a stream keeps it, while its
+ * reader awaits the locked call. That call then gets a watch that is connected later.
+ */
+async function findKyselyWatch(trx: any): Promise<TransactionWatch> {
+  const early = new TransactionWatch();
+  let watch = early;
+  const connect = async (connection: object): Promise<void> => {
+    watch = watchOnce(connection, () => interceptKysely(connection, early), early);
+    if (watch !== early) watch.onEnd(() => early.end(watch.hasCommitted));
+  };
+  // Kysely refuses the connection after the end of the transaction.
+  const connected = trx
+    .getExecutor()
+    .provideConnection(connect)
+    .catch(() => early.end(false));
+  await waitAtMost(systemRuntime, KYSELY_WAIT_MS, connected);
+  return watch;
+}
+
+function interceptKysely(connection: object, watch: TransactionWatch): void {
+  interceptUntilEnd(connection, watch, {
+    executeQuery: readStatements(watch),
+    // Some dialects end a transaction without a statement.
+    commitTransaction: endsWith(watch, true),
+    rollbackTransaction: (call, args) => (args[0] ? call(args) : endsWith(watch, false)(call, args)),
+  });
 }
 
 /** For a library with an object for each savepoint. `begin` gets the function to call at its rollback. */
@@ -278,7 +308,9 @@ export function watchPromise(
   let isSet = false;
   const result = run((tx) => {
     providedTransactions.set(tx, watch);
-    outer?.savepointSet(savepoint);
+    // After a conflict, MongoDB rolls back and repeats the callback.
+    if (isSet) watch.rolledBackTo(savepoint);
+    else outer?.savepointSet(savepoint);
     isSet = true;
   });
   return after(result, (hasSucceeded) => {

@@ -57,6 +57,12 @@ function testLibrary(versions: string, library: string, kind: Parameters<typeof 
     expect(await readCounter()).toBe(PARALLEL_CALLS);
   });
 
+  if (library === 'Kysely') {
+    it('keeps the key of a call from the reader of a stream', async () => {
+      expect(await programs('readKeyInStream')).toEqual([true, false]);
+    });
+  }
+
   if (['MikroORM', '@nestjs-cls/transactional', 'typeorm-transactional'].includes(kind)) {
     it('saves the marker of a method that commits a new transaction', async () => {
       await programs('deliverInNewTransaction');

@@ -268,3 +268,16 @@ export function passRepository(): Promise<unknown> {
     client.own((manager) => wallets.add(idle, manager.getRepository('Account')).then(() => locks.isLocked('wallet'))),
   );
 }
+
+/** Like a stream of Kysely, the caller keeps the connection. Returns whether the key is taken before the commit, and after it. */
+export function readKeyInStream(): Promise<boolean[]> {
+  return run(async (wallets, locks) => {
+    let before = false;
+    await setup.transaction(async (tx) => {
+      await tx.getExecutor().provideConnection(() => wallets.add(idle, tx));
+      await add(wallets, tx);
+      before = await locks.isLocked('wallet');
+    });
+    return [before, await locks.isLocked('wallet')];
+  });
+}

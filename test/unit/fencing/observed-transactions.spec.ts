@@ -102,3 +102,36 @@ describe('A callback in the current transaction of a provider', () => {
     expect(await locks.isLocked('wallet')).toBe(false);
   });
 });
+
+describe('A transaction of @nestjs-cls/transactional whose callback is repeated, as on MongoDB', () => {
+  class TransactionHost {
+    tx: object | undefined;
+    readonly _options = {
+      async wrapWithTransaction(_options: object, work: () => Promise<unknown>, setTx: (tx: object) => void) {
+        const session = {};
+        for (let attempts = 0; attempts < 2; attempts++) {
+          setTx(session);
+          await work();
+        }
+      },
+    };
+
+    withoutTransaction(): void {}
+
+    isTransactionActive(): boolean {
+      return this.tx !== undefined;
+    }
+  }
+
+  it('repeats work with `once`, because the first attempt was rolled back', async () => {
+    const { locks } = start();
+    const host = new TransactionHost();
+    locks.context.transactions.searchWith(createProviderSearch([host]));
+    const work = jest.fn();
+    const pay = () => locks.withLock('wallet', { once: 'pay', rememberFor: '1d' }, work);
+    await host._options.wrapWithTransaction({}, pay, (tx) => (host.tx = tx));
+    expect(work).toHaveBeenCalledTimes(2);
+    await pay();
+    expect(work).toHaveBeenCalledTimes(2);
+  });
+});
