@@ -16,7 +16,9 @@ import {
   type LockError,
 } from '../../../lib/common/errors.js';
 import { messageOf } from '../../../lib/common/redact.js';
+import { KeyValueError } from '../../../lib/nest/decorators/key-template.js';
 
+const PLACEHOLDER = { text: '{0}', argument: 0, path: [] };
 const KEY = 'payout:ada';
 const TOKEN = 1_798_509_600_004_000;
 const holder = { pod: 'internal-host', pid: 4711, since: new Date(0) };
@@ -37,6 +39,7 @@ describe.each<[string, () => LockError]>([
   ['an ended transaction', () => new FencedTransactionError([KEY], TOKEN, 'ended')],
   ['a used ticket', () => new LockTicketError('used', `Lock "${KEY}" was resumed.`)],
   ['a missing field', () => new LockFieldError('id', 'is missing', `${KEY}:{0.id} has no value.`)],
+  ['a missing value', () => new KeyValueError(`${KEY}:{0}`, PLACEHOLDER, 'is missing', 'Pass a value.')],
   ['an invalid key', () => new LockOptionsError('lock key', KEY, 'it is too long.')],
   ['an invalid name of work', () => new LockOptionsError('once', KEY, 'it is too long.')],
 ])('The error for %s', (_, create) => {

@@ -169,7 +169,7 @@ describe('KeyTemplate', () => {
       new KeyTemplate(template).fill([arg], undefined, [type]);
     const error = expect.objectContaining({
       problem: 'must be a number in its shortest form, such as 5',
-      message: expect.stringMatching(/is declared as a number, but is text in this call.* add ParseIntPipe/),
+      fullMessage: expect.stringMatching(/is declared as a number, but is text in this call.* add ParseIntPipe/),
     });
 
     it.each([
