@@ -52,6 +52,7 @@ function refuseIgnoredTls(node: RedisNodeEntry, options: RedisNodeOptions): void
 }
 
 function parseEntry(node: RedisNodeEntry, warn: Warn): RedisNodeEntry {
+  if (node == null) throw missingAddress('nodes', node);
   if (typeof node === 'string' || node instanceof URL) return parseUrl(urlText(node), warn);
   if (isNodeRedisClient(node)) {
     checkHosts((node.options as { socket?: object } | undefined)?.socket);
@@ -65,7 +66,7 @@ function parseEntry(node: RedisNodeEntry, warn: Warn): RedisNodeEntry {
     refuseTimeoutAsText(node.options);
     return node;
   }
-  if (typeof node !== 'object' || node === null || Array.isArray(node) || 'evalsha' in node) {
+  if (typeof node !== 'object' || Array.isArray(node) || 'evalsha' in node) {
     throw new LockOptionsError('nodes', node, FORMAT.remedy);
   }
   return parseOptions(node, warn);

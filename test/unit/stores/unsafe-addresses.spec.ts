@@ -82,6 +82,7 @@ describe('An address from a variable that is not set', () => {
 
   it.each<object>([
     { nodes: undefined },
+    { nodes: [undefined] },
     { store: undefined },
     { nodes: ['redis://'] },
     { nodes: ['redis://?host='] },
