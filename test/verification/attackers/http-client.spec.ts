@@ -183,7 +183,8 @@ describe.each([
     expect(answers.map(({ status }) => status)).toEqual(answers.map(() => 201));
     expectNoSecrets(answers);
     expect(new Set(keys).size).toBe(3 * TEXTS.length);
-    expect(keys.filter((key) => !/^order:[^:]+:[^:]+:[^:]+$/.test(key))).toEqual([]);
+    // Only the last value can keep its colons, because nothing follows it.
+    expect(keys.filter((key) => !/^order:[^:]+:[^:]+:.+$/s.test(key))).toEqual([]);
   });
 
   it('gets 400 for everything that is not text, and locks nothing', async () => {

@@ -7,6 +7,8 @@ import { LockIf, Overlap, report, serve } from './common.js';
 
 const SECRETS = { key: 'customer:ada', host: 'internal-host', pid: `pid ${process.pid}` };
 
+// Otherwise, tRPC sends the stack of each error.
+process.env['NODE_ENV'] = 'production';
 // The real name can be so short that an answer contains it by chance.
 os.hostname = () => SECRETS.host;
 syncBuiltinESMExports();
