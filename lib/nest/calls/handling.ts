@@ -1,3 +1,4 @@
+import { isPromise } from 'node:util/types';
 import type { LockShutdownError } from '../../common/errors.js';
 import { isInspectable, readValue } from '../../common/passive-reading.js';
 import { findInArguments } from '../../fencing/observed-transactions.js';
@@ -40,9 +41,9 @@ export class HandlerRun implements Handling {
     try {
       result = runInHandling(this, handler);
       // A handler on the original promise would hide a rejection that nobody handles.
-      return result instanceof Promise ? (result.finally(() => this.end()) as T) : result;
+      return isPromise(result) ? (result.finally(() => this.end()) as T) : result;
     } finally {
-      if (!(result instanceof Promise)) this.end();
+      if (!isPromise(result)) this.end();
     }
   }
 
