@@ -110,6 +110,10 @@ Lock store, as in forRoot():
 A time is a number of seconds, or has a unit: 30, 500ms, 2h.`,
   },
   {
+    commands: ['inspect', 'release', 'run'],
+    text: `A key that begins with - comes after all options and --. For run, a second -- follows it.`,
+  },
+  {
     commands: ['run'],
     text: `The command gets the fencing token in FENCING_TOKEN and the key in LOCK_KEY. It doesn't get
 the variables from which this tool reads the address or the password of the lock store.`,

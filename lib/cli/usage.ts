@@ -1,6 +1,8 @@
 import { parseArgs } from 'node:util';
 import type { Duration } from '../common/duration.js';
+import { describeValue } from '../common/redact.js';
 import { optionsFor, type LockOptions } from '../locks/lock.options.js';
+import { parseTime } from './parse-time.js';
 
 /** Exit codes as in sysexits.h and of shells. `run` exits with the code of its command if the lock was held until the end. */
 export const EXIT = {
@@ -82,6 +84,8 @@ export const COMMANDS: readonly string[] = [
   'run',
 ] satisfies CommandName[];
 
+const COMMANDS_WITH_KEY: readonly string[] = ['inspect', 'release', 'run'] satisfies CommandName[];
+
 /** The names of lock options, by their flags. */
 const LOCK_FLAGS = new Map(
   optionsFor('command line').map((name) => [name.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`), name]),
@@ -116,10 +120,9 @@ export const OPTIONS = {
   'pass-credentials': { ...FLAG, commands: ['run'] },
 } as const;
 
-const TIME_WITH_ZONE = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d(?::\d\d(?:\.\d{3})?)?)(Z| UTC|[+-]\d\d:\d\d)$/;
 const SECONDS = /^(?:\d+(?:\.\d+)?|\.\d+)$/;
 
-/** An argument after `--` belongs to the command of `run`. */
+/** An argument after `--` is no option of this tool: it is a key, or belongs to the command of `run`. */
 function ownArgumentsOf(args: readonly string[]): readonly string[] {
   const separator = args.indexOf('--');
   return separator < 0 ? args : args.slice(0, separator);
@@ -144,7 +147,7 @@ export function findHelpTopic(args: readonly string[]): CommandName | undefined 
 export function parseArguments(args: readonly string[]): CliArguments | undefined {
   const ownArgs = ownArgumentsOf(args);
   const { values, positionals } = parse(ownArgs);
-  const [given, ...rest] = positionals;
+  const [given, ...ownOperands] = positionals;
   if (values.help || given === 'help' || ownArgs.length === 0) return undefined;
   const command = findCommand(given);
   if (!command) throw new UsageError(`unknown command; use one of ${COMMANDS.join(', ')}`);
@@ -152,9 +155,10 @@ export function parseArguments(args: readonly string[]): CliArguments | undefine
     if (!(name in values) || (commands as readonly string[]).includes(command)) continue;
     throw new UsageError(`${command} has no option --${name}`);
   }
-  const [key = '', ...more] = rest;
-  if (command === 'ls' && rest.length > 0) throw new UsageError('ls takes no key; use --prefix');
-  if (command === 'status' && rest.length > 0) throw new UsageError('status takes no key');
+  const { operands, program } = splitOperands(command, ownOperands, args.slice(ownArgs.length + 1));
+  const [key = '', ...more] = operands;
+  if (command === 'ls' && operands.length > 0) throw new UsageError('ls takes no key; use --prefix');
+  if (command === 'status' && operands.length > 0) throw new UsageError('status takes no key');
   const jobActions = [values.retry, values.resolve, values.forget, values.pause, values.resume].filter(Boolean).length;
   if (jobActions > 1) throw new UsageError('give only one of --retry, --resolve, --forget, --pause and --resume');
   if (values.check && jobActions > 0) throw new UsageError('--check only reads jobs, so give it without an action');
@@ -163,14 +167,14 @@ export function parseArguments(args: readonly string[]): CliArguments | undefine
   if (values['if-incomplete'] && !(values.retry && values.at !== undefined))
     throw new UsageError('--if-incomplete requires --retry --at <time>');
   if (new Set(values.at).size > 1) throw new UsageError('give --at once; for a range, use --at <first>/<last>');
-  const [at, until, ...further] = values.at?.[0]!.split('/').map(parseTime) ?? [];
+  const [at, until, ...further] = values.at?.[0]!.split('/').map(toTime) ?? [];
   if (until && values.retry && !values['if-incomplete'])
     throw new UsageError('add --if-incomplete to retry a range, or give --at one time');
   if (further.length > 0 || (until && until < at!)) throw new UsageError('give a range as --at <first>/<last>');
   if (command === 'jobs' && (more.length > 0 || (jobActions > 0 && key === ''))) {
     throw new UsageError('give the name of one job');
   }
-  if (['inspect', 'release', 'run'].includes(command) && (key === '' || more.length > 0)) {
+  if (COMMANDS_WITH_KEY.includes(command) && (key === '' || more.length > 0)) {
     throw new UsageError(`${command} takes one key`);
   }
   if ('lease-namespace' in values && !values.node?.includes(KUBERNETES)) {
@@ -179,12 +183,7 @@ export function parseArguments(args: readonly string[]): CliArguments | undefine
   if (values.replicas !== undefined && !/^\d+$/.test(values.replicas)) {
     throw new UsageError('--replicas is a whole number, such as 1');
   }
-  const program = args.slice(ownArgs.length + 1);
-  if ((command === 'run') !== program.length > 0) {
-    throw new UsageError(
-      command === 'run' ? 'add the command to run after --' : `${command} takes no command after --`,
-    );
-  }
+  if (command === 'run' && program.length === 0) throw new UsageError('add the command to run after --');
   return {
     command,
     key,
@@ -218,14 +217,35 @@ export function parseArguments(args: readonly string[]): CliArguments | undefine
   };
 }
 
+/** A key that begins with a minus comes after `--`. The command of `run` then follows a second `--`. */
+function splitOperands(
+  command: CommandName,
+  before: readonly string[],
+  after: readonly string[],
+): { operands: readonly string[]; program: readonly string[] } {
+  if (command !== 'run') return { operands: [...before, ...after], program: [] };
+  const hasKeyAfter = before.length === 0 && after[1] === '--';
+  return hasKeyAfter ? { operands: after.slice(0, 1), program: after.slice(2) } : { operands: before, program: after };
+}
+
 function parse(args: readonly string[]) {
   const options = { ...OPTIONS, help: { type: 'boolean', short: 'h' } } as const;
   try {
     return parseArgs({ args: [...args], options, allowPositionals: true });
   } catch (error) {
     // Only the first sentence of the message describes the error.
-    throw new UsageError((error as Error).message.split(/\.\s/)[0]!);
+    const problem = (error as Error).message.split(/\.\s/)[0]!;
+    throw new UsageError(problem + adviseOnMinus(problem, args));
   }
+}
+
+/** `parseArgs` reads each argument that begins with a minus as an option. Begins with a full stop, or is empty. */
+function adviseOnMinus(problem: string, args: readonly string[]): string {
+  if (problem.includes("'--prefix' argument is ambiguous"))
+    return '. If the prefix begins with -, write --prefix=<text>';
+  const command = args.find((arg) => COMMANDS_WITH_KEY.includes(arg));
+  if (!command || !problem.startsWith('Unknown option')) return '';
+  return `. If the key begins with -, write ${command} [options] -- <key>${command === 'run' ? ' -- <command>' : ''}`;
 }
 
 function storeOf({
@@ -252,14 +272,12 @@ function lockOptionsOf(values: object): LockOptions {
   return Object.fromEntries(given.map(([flag, name]) => [name, duration(Reflect.get(values, flag) as string)]));
 }
 
-/** Accepts ISO 8601, and the form in warnings. Without a zone, the time would depend on the machine of the operator. */
-function parseTime(text: string): Date {
-  const [, day, clock, zone] = TIME_WITH_ZONE.exec(text) ?? [];
-  const time = new Date(`${day}T${clock}${zone === ' UTC' ? 'Z' : zone}`);
-  // `Date` turns February 30 into a day in March.
-  const isValid = !Number.isNaN(time.getTime()) && new Date(day!).toISOString().startsWith(day!);
-  if (!isValid) throw new UsageError('--at is a date and a time with its zone, such as 2027-01-01T03:00Z');
-  return time;
+function toTime(text: string): Date {
+  const time = parseTime(text);
+  if (time) return time;
+  throw new UsageError(
+    `--at is a date and a time with its zone, such as 2027-01-01T03:00Z, and not ${describeValue(text)}. The zone is Z, UTC or an offset such as +01:00`,
+  );
 }
 
 function duration(text: string | undefined): Duration | undefined {

@@ -83,13 +83,13 @@ export function describeStalledHolder(stalled: StalledHolder, wallMs: number, co
     `The holder of lock ${quote(key)}, ${holder.pod} (pid ${holder.pid}), has stopped renewing it: ` +
     `a renewal is due every ${formatDuration(ttlMs / RENEWALS_PER_TTL)}, and none has arrived for ${formatDuration(silentMs)}. ` +
     `Without one, the key stays taken until ${formatEnd(wallMs + remainingMs)}. ` +
-    `If that process has ended, \`npx nestjs-fenced-lock release ${toKeyArgument(key)}${commandFlags}\` frees it earlier. ` +
+    `If that process has ended, \`npx nestjs-fenced-lock release${toReleaseArguments(key, commandFlags)}\` frees it earlier. ` +
     'Confirm only if the command still names that process. Other keys of that process are not reported.'
   );
 }
 
-/** Returns a placeholder if the command would not get exactly this key, or if the key is too long for a message. */
-function toKeyArgument(key: string): string {
-  const isPlain = quote(key) === `"${key}"` && !key.startsWith('-');
-  return isPlain ? toShellWord(key) : '<key>';
+/** Has a placeholder if the command would not get exactly this key, or if the key is too long for a message. */
+function toReleaseArguments(key: string, flags: string): string {
+  const word = quote(key) === `"${key}"` ? toShellWord(key) : '<key>';
+  return key.startsWith('-') ? `${flags} -- ${word}` : ` ${word}${flags}`;
 }

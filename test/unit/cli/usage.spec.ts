@@ -39,6 +39,24 @@ describe('parseArguments', () => {
     expect(parse('run a -- tool --help')).toMatchObject({ program: ['tool', '--help'] });
   });
 
+  it('takes a key that begins with a minus after --', () => {
+    expect(parse('inspect -- --help')).toMatchObject({ command: 'inspect', key: '--help' });
+    expect(parse('release --yes -- -100')).toMatchObject({ key: '-100', yes: true });
+    expect(parse('jobs --pause -- -nightly')).toMatchObject({ key: '-nightly', pause: true });
+    expect(parse('ls --prefix=-100')).toMatchObject({ prefix: '-100' });
+    expect(parse('run --ttl 5 -- -100 -- tool -- x')).toMatchObject({ key: '-100', program: ['tool', '--', 'x'] });
+    expect(parse('run a -- tool -- x')).toMatchObject({ key: 'a', program: ['tool', '--', 'x'] });
+  });
+
+  it('reads both ends of a range, and shows a time that it refuses', () => {
+    const resolve = (at: string) => parseArguments(['jobs', 'a', '--resolve', '--at', at]);
+    expect(resolve('2027-01-01 03:00:00+00/2027-01-02 04:00:00+01')).toMatchObject({
+      at: new Date('2027-01-01T03:00Z'),
+      until: new Date('2027-01-02T03:00Z'),
+    });
+    expect(refusal(() => resolve('2027-01-01 03:00 CET'))).toMatch(/not "2027-01-01 03:00 CET".*offset/);
+  });
+
   it('returns undefined if the user asks for help', () => {
     for (const line of ['', '--help', '-h', 'run --help', 'help', 'help jobs']) expect(parse(line)).toBeUndefined();
   });
@@ -53,7 +71,14 @@ describe('parseArguments', () => {
     ['run -- tool', 'takes one key'],
     ['jobs a b', 'the name of one job'],
     ['jobs --forget', 'the name of one job'],
-    ['ls -- tool', 'takes no command'],
+    ['ls -- tool', 'takes no key'],
+    ['release a -- b', 'takes one key'],
+    ['release -- -1 --yes', 'takes one key'],
+    ['run -- -1 tool', 'takes one key'],
+    ['run -- -1 --', 'after --'],
+    ['release --yes -100', 'If the key begins with -, write release [options] -- <key>'],
+    ['run -100 -- tool', 'write run [options] -- <key> -- <command>'],
+    ['ls --prefix -100', 'write --prefix=<text>'],
     ['ls --ttl 5', 'ls has no option --ttl'],
     ['run a --json -- tool', 'run has no option --json'],
     ['ls --prefx a', "Unknown option '--prefx'"],

@@ -18,6 +18,11 @@ describe.each(['9b', '202e', '2028'])('A key with the character U+%s', (code) =>
   });
 });
 
+it('A suggested command has a key that begins with a minus after its flags and --', () => {
+  const stalled = { key: '-100', holder: { pod: 'a', pid: 1 }, ttlMs: 3000, silentMs: 2000, remainingMs: 1000 };
+  expect(describeStalledHolder(stalled as StalledHolder, 0, ' --fallback')).toContain('release --fallback -- "-100"`');
+});
+
 it.each(['password', 'Password', 'PASSWD', 'Pwd'])('No part of the parameter %s is shown', (name) => {
   expect(messageOf(new Error(`no answer from redis://cache;${name}=secret`))).toBe('no answer from …');
   expect(describeParameter('cret', `redis://cache?${name}=se&cret`)).not.toContain('cret');
