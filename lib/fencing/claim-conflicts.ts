@@ -12,6 +12,7 @@ const CONFLICTS_WITHOUT_LOCK = 8;
  * @throws LockLostError if the conflict lasts, and the lock of the claim is no longer held.
  */
 export async function pauseAfterConflict({ lock }: Claim, earlierConflicts: number): Promise<void> {
-  if (earlierConflicts >= CONFLICTS_WITHOUT_LOCK) lock?.assertHeld();
+  // `assertHeld` alone would also stop a run at the beginning of a shutdown.
+  if (earlierConflicts >= CONFLICTS_WITHOUT_LOCK && !lock?.held) lock?.assertHeld();
   await pause(systemRuntime, BACKOFF.pauseMs(earlierConflicts, systemRuntime.random));
 }

@@ -1,9 +1,11 @@
 import { LockOptionsError } from '../common/errors.js';
 import { checkChoice } from '../common/options.js';
+import { findScopeOfRun } from '../locks/holding/lock-scope.js';
 import { toClaim, type FenceOptions, type FencingLock, type ResourceAndToken } from './fence.js';
 import type { MysqlConnection, MysqlPool } from './libraries/mysql2.js';
 import type { PooledClient, SqlPool } from './libraries/pg.js';
 import type { SqliteDatabase } from './sql-session.js';
+import type { Request } from './transactions/guarded-transaction.js';
 import { idleLimitOf } from './transactions/keep-alive.js';
 import { heldLockOf, rememberLocks } from './transactions/nesting.js';
 import { runGuarded } from './transactions/run-guarded.js';
@@ -123,12 +125,18 @@ export async function fencedTransaction(
   if (typeof callback !== 'function') {
     throw new LockOptionsError('work', callback, 'give a function that takes the transaction.');
   }
-  return runGuarded(db, {
+  const request: Request = {
     claim,
     callback,
     join: checkChoice('join', join, [true, false]) ?? true,
     libraryOptions,
     idleLimit: idleLimitOf(claim, heldLockOf(claim)),
     isInWorkOf: rememberLocks(),
-  });
+  };
+  const endStep = findScopeOfRun()?.lock.innerWork!.beginStep();
+  try {
+    return await runGuarded(db, request);
+  } finally {
+    endStep?.();
+  }
 }

@@ -47,7 +47,11 @@ export abstract class Lock implements AsyncDisposable {
   /** Why the lock was lost. Undefined while it is held, and after a normal release. */
   abstract readonly loss: LockLostError | undefined;
 
-  /** @throws LockLostError if `held` is false. */
+  /**
+   * Call it between whole steps of the work.
+   * @throws LockLostError if `held` is false. For a scheduled run that `catchUp` will repeat, it also throws as soon as a
+   *   shutdown has begun, unless an inner lock or a `fencedTransaction` of that run is open.
+   */
   abstract assertHeld(): void;
 
   /**

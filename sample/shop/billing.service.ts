@@ -31,6 +31,8 @@ export class BillingService {
     );
     const errors: unknown[] = [];
     for (const { id } of rows) {
+      // Stops in a deploy, or if the lock is lost. Another instance then completes the run.
+      lock?.assertHeld();
       // A repeated run starts from the beginning. The key keeps the bank from charging twice.
       const idempotencyKey = `${id} ${month.toISOString()}`;
       try {
@@ -40,8 +42,6 @@ export class BillingService {
         this.logger.warn(`The charge of account ${id} has failed: ${String(error)}`);
         errors.push(error);
       }
-      // Stops in a deploy, or if the lock is lost. Another instance then completes the run.
-      lock?.assertHeld();
     }
     // The run counts as failed, and the dashboard shows the class of this error, such as `CardDeclinedError`.
     if (errors.length > 0) throw errors[0];

@@ -1,3 +1,4 @@
+import { isTemporary, LockBusyError } from '../../common/errors.js';
 import type { Job } from '../job.js';
 import { describeBrokenRetryRule } from './run-messages.js';
 import type { RunContext } from './run-steps.js';
@@ -17,8 +18,10 @@ export function findRetryTime(
   error: unknown,
   attempt: number,
 ): number | undefined {
+  // A refused inner lock says nothing about the work, and its cause ends by itself.
+  const isPassingRefusal = job.catchUpMs !== undefined && (error instanceof LockBusyError || isTemporary(error));
   try {
-    const answer = job.catchUpRules?.retriesError?.(error) ?? false;
+    const answer = isPassingRefusal || (job.catchUpRules?.retriesError?.(error) ?? false);
     if (typeof answer !== 'boolean') throw new TypeError('It must return true or false, and not a promise.');
     if (!answer) return undefined;
   } catch (failure) {

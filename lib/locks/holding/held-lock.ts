@@ -8,6 +8,7 @@ import { Lock } from '../lock.js';
 import type { LockSettings, TransferOptions } from '../lock.options.js';
 import type { HoldingContext } from './holding-context.js';
 import { InnerHolders } from './inner-holders.js';
+import { InnerWork } from './inner-work.js';
 import { Lease } from './lease.js';
 import { Lifecycle, type LivingLock, type LockReceiver, type ReleaseSender } from './lifecycle.js';
 
@@ -67,6 +68,7 @@ export class HeldLock extends Lock implements LivingLock {
   readonly #life: Lifecycle<HeldLock>;
   #usage: Usage = 'unused';
   #innerHolders: InnerHolders | undefined = undefined;
+  #innerWork: InnerWork | undefined = undefined;
 
   constructor(grant: Grant, settings: LockSettings, context: HeldLockContext, at: Timestamp) {
     super();
@@ -121,16 +123,16 @@ export class HeldLock extends Lock implements LivingLock {
 
   assertHeld(): void {
     const lock = this.unwrap();
-    lock.#life.deliverInterruption();
-    lock.#throwIfEnded();
+    lock.assertValid();
+    lock.#innerWork?.throwIfAskedToStop();
   }
 
   async renew(): Promise<void> {
-    this.assertHeld();
+    this.assertValid();
     const error = await this.unwrap().#life.renewal.renewNow();
     const { remaining } = this;
     if (error !== undefined && remaining > 0) throw renewalError(this.key, error, remaining);
-    this.assertHeld();
+    this.assertValid();
   }
 
   async complete(): Promise<void> {
@@ -144,7 +146,7 @@ export class HeldLock extends Lock implements LivingLock {
     lock.stopAwaitingMark();
     if (isOwner) return;
     lock.abort('taken');
-    lock.assertHeld();
+    lock.assertValid();
   }
 
   async transfer(options: TransferOptions): Promise<string> {
@@ -177,6 +179,18 @@ export class HeldLock extends Lock implements LivingLock {
   }
 
   // What calls, jobs and the shutdown do with the lock.
+
+  /** For the checks of the package. Unlike `assertHeld`, it lets a run continue until the timeout of a shutdown. */
+  assertValid(): void {
+    const lock = this.unwrap();
+    lock.#life.deliverInterruption();
+    lock.#throwIfEnded();
+  }
+
+  /** Called before the method of a scheduled job begins under this lock. */
+  trackInnerWork(): InnerWork {
+    return (this.#innerWork = new InnerWork(this, this.#context));
+  }
 
   deliverTo(receiver: LockReceiver): void {
     this.#usage = 'acquired';
@@ -257,8 +271,8 @@ export class HeldLock extends Lock implements LivingLock {
   }
 
   /** Ends the lock now, whatever the store says. */
-  abort(reason: LossReason): void {
-    this.#life.abort(reason);
+  abort(reason: LossReason, explanation?: string): void {
+    this.#life.abort(reason, explanation);
   }
 
   /** Returns the error for a caller that relies on this lock after it has ended. */
@@ -289,6 +303,15 @@ export class HeldLock extends Lock implements LivingLock {
 
   get ttlMs(): number {
     return this.#settings.ttlMs;
+  }
+
+  get hasMaxHold(): boolean {
+    return Number.isFinite(this.#settings.maxHoldMs);
+  }
+
+  /** Undefined unless this is the lock of a scheduled run. */
+  get innerWork(): InnerWork | undefined {
+    return this.#innerWork;
   }
 
   get hasOnce(): boolean {

@@ -105,8 +105,8 @@ export class Lifecycle<Held extends LivingLock> implements LockEnder {
   }
 
   /** Ends the lock now, whatever the store says. */
-  abort(reason: LossReason): void {
-    if (!this.endIfExpired(now(this.context.clock))) this.lose(reason);
+  abort(reason: LossReason, explanation?: string): void {
+    if (!this.endIfExpired(now(this.context.clock))) this.lose(reason, explanation);
   }
 
   /** Reports the loss of a lock whose lease has expired. Returns whether the lock is lost or released. */
@@ -118,9 +118,9 @@ export class Lifecycle<Held extends LivingLock> implements LockEnder {
   }
 
   /** The lock must not have ended. */
-  lose(reason: LossReason): void {
+  lose(reason: LossReason, explanation?: string): void {
     const { clock, listener } = this.context;
-    const loss = this.toLoss(reason);
+    const loss = explanation ? this.lock.toLostError(reason, explanation) : this.toLoss(reason);
     const keepsKey = reason === 'shutdown' && this.lock.autoRenew;
     const retention = keepsKey ? new KeyRetention(this.lock, this.lease, this.context) : undefined;
     this.#state = { name: 'lost', loss, endedAt: clock.monotonic(), retention };

@@ -86,7 +86,7 @@ export async function transferLock(
   }
   // The ticket has only the name of `once`. A scheduled run must not start again, whatever the next process does.
   for (const alias of aliases) await lock.addMark(alias);
-  lock.assertHeld();
+  lock.assertValid();
   let ticket = '';
   let failure: unknown = 'no answer in time';
   let isAwaited = true;

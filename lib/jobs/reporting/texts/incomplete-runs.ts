@@ -52,7 +52,7 @@ export function explainIncomplete(job: ReportedJob): string {
   if (keyResult !== undefined && !hasJob && !incomplete!.resolveOnly && !incomplete!.harmless)
     return `${cause} ${describeKeyCondition(keyResult)}`;
   if (retry === 'catchUp' && result === 'failed' && !isLoopInterrupted(job))
-    return `${cause} An instance that has the job repeats it after a delay (\`retryErrors\`).`;
+    return `${cause} An instance that has the job repeats it after a delay (\`catchUp\`).`;
   if (retry === 'catchUp' && otherSchedule)
     return `${cause} An instance that has the job starts it (\`catchUp\`), unless one with the other schedule (${otherSchedule}) is still running. It can take a minute to find that out.`;
   if (retry)
