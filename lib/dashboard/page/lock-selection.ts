@@ -1,5 +1,6 @@
 import type { ServerInfo } from '../protocol.js';
 import { conditionOf } from './dashboard-state.js';
+import { formatProcess } from './format.js';
 import type { HeldKey } from './held-key.js';
 import type { LockColumn } from './lock-columns.js';
 
@@ -8,7 +9,7 @@ export type LockFilter = 'all' | 'late' | 'waited' | 'own';
 
 /** Which locks the table shows, and in which order. */
 export interface LockSelection {
-  /** A part of the key or of the host name, in any case. */
+  /** A part of the key or of a holder as the page shows it, in any case. */
   readonly query: string;
   readonly filter: LockFilter;
   readonly sortedBy: LockColumn;
@@ -29,8 +30,8 @@ export function selectKeys(
     own: ({ locks }) => locks.some(({ pod, pid }) => pod === server?.pod && pid === server?.pid),
   };
   const text = query.trim().toLowerCase();
-  const contains = (value = ''): boolean => value.toLowerCase().includes(text);
-  const matches = ({ key, locks }: HeldKey): boolean => contains(key) || locks.some(({ pod }) => contains(pod));
+  const contains = (value: string): boolean => value.toLowerCase().includes(text);
+  const matches = ({ key, locks }: HeldKey): boolean => contains(key) || locks.map(formatProcess).some(contains);
   const direction = isDescending ? -1 : 1;
   return [...keys]
     .filter((held) => filters[filter](held) && matches(held))

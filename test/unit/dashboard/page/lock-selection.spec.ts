@@ -32,9 +32,10 @@ describe('selectKeys', () => {
     ['job', ['JOB:a', 'job:b']],
     [' Ticket ', ['ticket:1']],
     ['blue', ['job:b', 'ticket:1']],
+    ['blue (2)', ['ticket:1']],
     ['<', ['<b>']],
     ['.*', []],
-  ])('finds %j in keys and host names, in any case, and not as a pattern', (query, keys) => {
+  ])('finds %j in keys and holders, in any case, and not as a pattern', (query, keys) => {
     expect(select({ query })).toEqual(keys);
   });
 
