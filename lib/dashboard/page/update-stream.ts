@@ -1,4 +1,4 @@
-import type { Update } from '../protocol.js';
+import { MAX_SILENCE_MS, type Update } from '../protocol.js';
 
 /** `paused`: the page is hidden, so it has disconnected. */
 export type ConnectionStatus = 'live' | 'lost' | 'paused';
@@ -11,8 +11,8 @@ export interface UpdateListener {
 type Timer = ReturnType<typeof setTimeout> | undefined;
 
 const RETRY_MS = 2000;
-/** The server sends an update every second, or at least every 25 seconds if reading takes long. */
-const MAX_SILENCE_MS = 45_000;
+/** A silent connection stays open for this much longer, because a large update can take long on a slow network. */
+const KEEP_SILENT_CONNECTION_MS = 35_000;
 const PAUSE_AFTER_MS = 30_000;
 
 /**
@@ -46,7 +46,10 @@ export function openUpdateStream(
 
   function restartSilenceTimer(): void {
     browser.clearTimeout(silenceTimer);
-    silenceTimer = browser.setTimeout(reconnect, MAX_SILENCE_MS);
+    silenceTimer = browser.setTimeout(() => {
+      onStatus('lost');
+      silenceTimer = browser.setTimeout(reconnect, KEEP_SILENT_CONNECTION_MS);
+    }, MAX_SILENCE_MS);
   }
 
   function connect(): void {

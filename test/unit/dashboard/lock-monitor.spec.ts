@@ -140,6 +140,17 @@ describe('LockMonitor', () => {
     expect(listings).toBe(1);
   });
 
+  it('sends an update every three seconds while it waits for the store', async () => {
+    const viewer = await watch();
+    const { readAt } = viewer.updates[0];
+    world.memory.list = () => new Promise(() => undefined);
+    await world.runtime.advance(1000);
+    viewer.written.length = 0;
+    await world.runtime.advance(9000);
+    const unchanged = { readAt, changed: [], removed: [] };
+    expect(viewer.updates).toMatchObject([unchanged, unchanged, unchanged]);
+  });
+
   it('reports a read error, logs it once, keeps the locks, and tries again', async () => {
     await using _ = await elsewhere.acquire('a', { ttl: '1h' });
     const viewer = await watch();

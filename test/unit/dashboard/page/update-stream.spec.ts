@@ -81,6 +81,18 @@ describe('openUpdateStream', () => {
     expect(FakeEventSource.opened).toHaveLength(1);
   });
 
+  it('reports a silence of 10 seconds, and still accepts a slow update', () => {
+    latest().onmessage!({ data: '{}' });
+    jest.advanceTimersByTime(9999);
+    expect(statuses).toEqual(['live']);
+    jest.advanceTimersByTime(1);
+    expect(statuses).toEqual(['live', 'lost']);
+    jest.advanceTimersByTime(30_000);
+    latest().onmessage!({ data: '{}' });
+    jest.advanceTimersByTime(9999);
+    expect([statuses.at(-1), FakeEventSource.opened.length]).toEqual(['live', 1]);
+  });
+
   it('connects again if no update arrives for 45 seconds', () => {
     latest().onmessage!({ data: '{}' });
     jest.advanceTimersByTime(44_999);
@@ -95,7 +107,7 @@ describe('openUpdateStream', () => {
     jest.advanceTimersByTime(29_999);
     expect(latest().readyState).toBe(1);
     jest.advanceTimersByTime(1);
-    expect([latest().readyState, statuses]).toEqual([FakeEventSource.CLOSED, ['paused']]);
+    expect([latest().readyState, statuses.at(-1)]).toEqual([FakeEventSource.CLOSED, 'paused']);
     jest.advanceTimersByTime(600_000);
     expect(FakeEventSource.opened).toHaveLength(1);
     setHidden(false);
