@@ -19,6 +19,7 @@ export function toJobRow(job: ReportedJob, commandFlags: string): JobRow {
   const { name, schedule, overdue, incomplete, hanging, paused, nextAt, lastSuccess, notDone, runs, missed } = job;
   const advisedAction = findAdvisedAction(job);
   const summary = summarizeProblem(job);
+  const hasRetry = incomplete?.retry === 'requested' || Boolean(job.retrying?.length);
   const zone = job.record && findCurrentSchedule(job.record)?.zone;
   return {
     name,
@@ -27,7 +28,7 @@ export function toJobRow(job: ReportedJob, commandFlags: string): JobRow {
     ...(job.isLoop && { isLoop: true }),
     ...(nextAt ? { nextAt: nextAt.getTime() } : {}),
     ...(lastSuccess ? { lastSuccess: lastSuccess.getTime() } : {}),
-    ...(paused && { paused: { by: paused.by, since: paused.since.getTime() } }),
+    ...(paused && { paused: { by: paused.by, since: paused.since.getTime(), ...(hasRetry && { hasRetry }) } }),
     ...(summary && { summary }),
     ...(overdue ? { overdue: explainOverdue(job, commandFlags) } : {}),
     ...(hanging && { hanging: describeHangingRun(job)! }),

@@ -57,6 +57,7 @@ function describeRun({ runs, isLoop, interruptions }: ReportedJob, incomplete: I
 function describeOutlook(job: ReportedJob, { blockedBy, retry, otherSchedule }: IncompleteRun): string {
   if (blockedBy) return `, and ${OBSTACLES[blockedBy]}`;
   if (isUnattended(job)) return ', and no instance with this job has been running since';
+  if (job.paused && (retry || isInRetriedRange(job))) return ', and its retry waits for “Resume”';
   if (isInRetriedRange(job)) return ', and a retry is under way';
   if (retry) return ', and is waiting for an instance to start it';
   if (otherSchedule) return `, but a run of another schedule (${otherSchedule}) may cover the same work`;

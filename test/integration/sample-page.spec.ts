@@ -10,6 +10,7 @@ import { eventually } from '../support/eventually.js';
 import type { ManagedProcess } from '../support/processes/managed-process.js';
 import { onTestFinished } from '../support/on-test-finished.js';
 import { contrastFaults } from './dashboard/contrast.js';
+import { expectConnectionNotice, PHONE } from './dashboard/notices.js';
 
 const START_LIMIT_MS = 600_000;
 const PATIENCE = { timeoutMs: 150_000, everyMs: 200 };
@@ -69,6 +70,8 @@ async function expectVerdicts(title: string, verdicts: string[]): Promise<void> 
 async function declineCard(): Promise<Page> {
   expect(await press(DECLINED)).toBe(202);
   const link = card(DECLINED).getByRole('link', { name: 'Retry it in the dashboard' });
+  // The link has replaced the button that had the focus.
+  await link.and(page.locator(':focus')).waitFor();
   const [dashboard] = await Promise.all([page.context().waitForEvent('page'), link.click()]);
   onTestFinished(() => dashboard.close());
   const [time] = /\d\d:\d\d:\d\d/.exec(await card(DECLINED).getByRole('status').innerText())!;
@@ -268,12 +271,30 @@ describe('The page of the demo', () => {
     expect(underOtherName.resume().statusCode).toBe(403);
   });
 
+  it('says on a phone that the demo is frozen, until it responds again', async () => {
+    await page.setViewportSize(PHONE);
+    demo.freeze();
+    try {
+      await expectConnectionNotice(page);
+      expect(await card('Instances').innerText()).not.toContain('running');
+    } finally {
+      demo.thaw();
+    }
+    await page.locator('#connection-notice').waitFor({ state: 'detached' });
+    await card('Instances').getByText('running').first().waitFor();
+  });
+
   it('has printed nothing since the address, and ends on Ctrl-C in the middle of a scenario', async () => {
     expect(demo.output).toMatch(/\nResults\n[^]*Press Ctrl-C to stop\.\n$/);
+    await page.setViewportSize({ width: 1280, height: 720 });
     expect(await press(DEPLOY)).toBe(202);
+    await card(DEPLOY).getByRole('button', { name: 'Running' }).waitFor();
     demo.signal('SIGINT');
 
     expect((await demo.exited).code).toBe(0);
     await page.getByText('The demo does not respond').waitFor();
+    await expectConnectionNotice(page);
+    expect(await page.locator('main').innerText()).not.toContain('Running …');
+    expect(await card('Instances').innerText()).not.toContain('running');
   });
 });

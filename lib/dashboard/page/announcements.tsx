@@ -1,5 +1,4 @@
 import { useMemo, useState } from 'preact/hooks';
-import './announcements.css';
 
 const NOTICE_MS = 8000;
 
@@ -10,7 +9,7 @@ export interface Announcer {
   readonly announce: (text: string) => void;
 }
 
-/** Returns functions that announce changes, and the element that the page has to contain for them. */
+/** Returns functions that announce changes, and the elements that the `NoticeBar` has to contain for them. */
 export function useAnnouncer() {
   const [spoken, say] = useState('');
   const [notice, setNotice] = useState('');
@@ -26,7 +25,7 @@ export function useAnnouncer() {
   }, []);
   const announcements = (
     <>
-      <p id="notice" class="notice" aria-hidden="true">
+      <p id="notice" aria-hidden="true">
         {notice}
       </p>
       <div id="live" class="unseen" aria-live="polite">

@@ -3,14 +3,16 @@ import { PAGE_FIELDS_QUERY, type LockRow } from '../protocol.js';
 import { useAnnouncer, type Announcer } from './announcements.js';
 import { ContentionCard } from './contention-card.js';
 import { applyUpdate, findLosses, INITIAL_STATE } from './dashboard-state.js';
-import { formatLossReason, formatProcess } from './format.js';
+import { useFocusRecovery } from './focus-recovery.js';
+import { formatDateTime, formatLossReason, formatProcess } from './format.js';
 import { holdsOf, toHeldKeys } from './held-key.js';
 import { JobDialog, type JobChange } from './job-dialog.js';
 import { JobsCard } from './jobs-card.js';
 import { LockDetails } from './lock-details.js';
 import { LocksCard } from './locks-card.js';
 import { LossesCard } from './losses-card.js';
-import { CONNECTION_STATES, PageHeader } from './page-header.js';
+import { NoticeBar } from './notice-bar.js';
+import { PageHeader } from './page-header.js';
 import { ReleaseDialog } from './release-dialog.js';
 import { StoreCard } from './store-card.js';
 import { Tiles } from './tiles.js';
@@ -21,12 +23,16 @@ import { WaitTimesCard } from './wait-times-card.js';
 export function App({ path }: { readonly path: string }) {
   const { announcements, ...announcer } = useAnnouncer();
   const { state, connection } = useUpdates(`${path}/events?${PAGE_FIELDS_QUERY}`, announcer);
-  const now = useBrowserTime() + state.clockOffsetMs;
+  const browserTime = useBrowserTime();
+  const isOutdated = connection !== undefined && connection !== 'live';
+  // Without a connection, the clock of the page stops at the time of its data.
+  const now = isOutdated ? state.readAt : browserTime + state.clockOffsetMs;
   // After a read error, no renewal has been seen, although there may be some.
   const seenAt = state.readError === undefined ? state.readAt : now;
   const keys = useMemo(() => toHeldKeys(state.locks.values()), [state.locks]);
   const losses = useMemo(() => findLosses(state), [state.pastHolds, state.statistics]);
   useLossAnnouncements(losses, state.readAt > 0, announcer);
+  useFocusRecovery();
 
   /** The key whose details are open. A new object each time, so that opening the same key again moves the focus as well. */
   const [opened, setOpened] = useState<{ readonly key: string }>();
@@ -70,11 +76,12 @@ export function App({ path }: { readonly path: string }) {
   return (
     <>
       <PageHeader state={state} connection={connection} seenAt={seenAt} />
-      <main>
-        <Tiles state={state} seenAt={seenAt} lossCount={losses.length} />
+      <main class={isOutdated ? 'outdated' : undefined}>
+        <Tiles state={state} seenAt={seenAt} lossCount={losses.length} isOutdated={isOutdated} />
         <JobsCard
           jobs={state.jobs}
           now={now}
+          isOutdated={isOutdated}
           lateBefore={state.jobsLateBefore}
           onRequest={state.server?.release ? setJobChange : undefined}
         />
@@ -84,6 +91,7 @@ export function App({ path }: { readonly path: string }) {
             keys={keys}
             now={now}
             seenAt={seenAt}
+            isOutdated={isOutdated}
             activeKey={activeKey}
             activeRow={activeRow}
             say={announcer.say}
@@ -94,6 +102,7 @@ export function App({ path }: { readonly path: string }) {
             <LockDetails
               now={now}
               seenAt={seenAt}
+              isOutdated={isOutdated}
               keyName={opened.key}
               held={keys.get(opened.key)}
               pastHolds={holdsOf(opened.key, state.pastHolds)}
@@ -104,17 +113,20 @@ export function App({ path }: { readonly path: string }) {
           )}
         </div>
         <div class="cards">
-          <StoreCard state={state} />
+          <StoreCard state={state} isOutdated={isOutdated} />
           <LossesCard losses={losses} onOpen={open} />
           <WaitTimesCard state={state} />
-          <ContentionCard state={state} now={now} />
+          <ContentionCard state={state} now={now} isOutdated={isOutdated} />
         </div>
       </main>
-      {announcements}
+      <NoticeBar>
+        {announcements}
+        {isOutdated && <ConnectionNotice readAt={state.readAt} />}
+      </NoticeBar>
       {jobChange && (
         <JobDialog
           {...jobChange}
-          isLoop={state.jobs.some(({ name, isLoop }) => isLoop && name === jobChange.request.name)}
+          job={state.jobs.find(({ name }) => name === jobChange.request.name)}
           url={`${path}/jobs`}
           onClose={onJobDialogClosed}
         />
@@ -124,8 +136,23 @@ export function App({ path }: { readonly path: string }) {
   );
 }
 
+function ConnectionNotice({ readAt }: { readonly readAt: number }) {
+  return (
+    <p id="connection-notice" role="alert">
+      Not connected.{' '}
+      {readAt === 0 ? (
+        'This page has no data yet.'
+      ) : (
+        <>
+          This page shows the data of <time>{formatDateTime(readAt)}</time>.
+        </>
+      )}
+    </p>
+  );
+}
+
 /** Connects to the server, and returns what it has sent. */
-function useUpdates(url: string, { announce }: Announcer) {
+function useUpdates(url: string, { say }: Announcer) {
   const [state, setState] = useState(INITIAL_STATE);
   const [connection, setConnection] = useState<ConnectionStatus>();
   useEffect(() => {
@@ -134,9 +161,7 @@ function useUpdates(url: string, { announce }: Announcer) {
       onUpdate: (update) => setState((known) => applyUpdate(known, update, Date.now())),
       onStatus: (status) => {
         if (status === last) return;
-        if (last !== undefined || status !== 'live') {
-          announce(status === 'live' ? 'Reconnected.' : `The page is ${CONNECTION_STATES[status]}.`);
-        }
+        if (last !== undefined && status === 'live') say('Reconnected.');
         last = status;
         setConnection(status);
       },

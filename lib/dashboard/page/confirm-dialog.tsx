@@ -56,6 +56,7 @@ export function ConfirmDialog(props: ConfirmDialogProps) {
   }
 
   async function confirm(): Promise<void> {
+    if (isSending) return;
     setIsSending(true);
     setMessage(progress);
     try {
@@ -87,7 +88,8 @@ export function ConfirmDialog(props: ConfirmDialogProps) {
         <button ref={cancelButton} type="button" id="confirm-cancel" onClick={() => close()}>
           Cancel
         </button>
-        <button type="button" id="confirm-go" class="danger" disabled={isSending} onClick={() => void confirm()}>
+        {/* With `disabled`, the button would lose the focus. */}
+        <button type="button" id="confirm-go" class="danger" aria-disabled={isSending} onClick={() => void confirm()}>
           {action}
         </button>
       </div>

@@ -15,14 +15,18 @@ const OUTCOMES = [
 export function ContentionCard({
   state: { statistics },
   now,
+  isOutdated,
 }: {
   readonly state: DashboardState;
   readonly now: number;
+  readonly isOutdated: boolean;
 }) {
   return (
     <section class="card" aria-labelledby="contention-title">
       <h2 id="contention-title">Contention</h2>
-      <div id="contention">{statistics && <ContentionChart intervals={statistics.intervals} now={now} />}</div>
+      <div id="contention">
+        {statistics && <ContentionChart intervals={statistics.intervals} now={now} isOutdated={isOutdated} />}
+      </div>
       <p class="legend">
         {OUTCOMES.map(([outcome, name]) => (
           <span key={outcome}>
@@ -37,19 +41,25 @@ export function ContentionCard({
   );
 }
 
-function ContentionChart({ intervals, now }: { readonly intervals: readonly Interval[]; readonly now: number }) {
+interface ContentionChartProps {
+  readonly intervals: readonly Interval[];
+  readonly now: number;
+  readonly isOutdated: boolean;
+}
+
+function ContentionChart({ intervals, now, isOutdated }: ContentionChartProps) {
   const bars = intervals.map((interval) => ({
     title: `${formatTime(interval.from)}: ${describeCounts([interval])}`,
     parts: OUTCOMES.map(([outcome]) => ({ kind: outcome, value: interval[outcome] })),
   }));
-  const covered = formatSpacedDuration(now - (intervals[0]?.from ?? now));
+  const covered = formatSpacedDuration(Math.max(0, now - (intervals[0]?.from ?? now)));
   return (
     <BarChart label={`In ${covered}: ${describeCounts(intervals)}`} bars={bars}>
       <text x={0} y={AXIS_Y}>
         −{covered}
       </text>
       <text x="100%" y={AXIS_Y} text-anchor="end">
-        now
+        {isOutdated ? formatTime(now) : 'now'}
       </text>
       <text class="value" x={0} y={12}>
         up to {formatShort(highestValue(bars))} in ten seconds

@@ -1,19 +1,17 @@
-import type { JobRequest } from '../protocol.js';
+import type { JobRequest, JobRow } from '../protocol.js';
 import { ConfirmDialog } from './confirm-dialog.js';
 
 const TEXTS = {
   retry: {
     action: 'Run again',
     effect: 'starts from the beginning, unless it is completed by then',
-    outcome:
-      'is requested. It starts when an instance with this job is running, its key is free, and the job is not paused',
+    outcome: 'is requested',
   },
   retryAll: {
     action: 'Run all',
     effect:
       'start one after the other, oldest first, until one fails. A run that is completed by then is left out. Each run starts from the beginning',
-    outcome:
-      'are requested. They start when an instance with this job is running, its key is free, and the job is not paused',
+    outcome: 'are requested',
   },
   resolve: {
     action: 'Mark as resolved',
@@ -34,6 +32,8 @@ const TEXTS = {
   resume: { action: 'Resume', effect: 'runs again from its next scheduled time', outcome: 'is resumed' },
 };
 
+const RETRY_STARTS = 'The retry starts when an instance with this job is running, and its key is free.';
+const RETRY_WAITS = 'The job is paused, so the retry waits for “Resume”.';
 const RETRY_OF_METHOD = 'The job must itself skip what is done already.';
 const RETRY_OF_LOOP = 'This oncePerTick job skips its completed calls.';
 
@@ -45,17 +45,21 @@ export interface JobChange {
 }
 
 export interface JobDialogProps extends JobChange {
-  readonly isLoop: boolean;
+  /** Undefined if the job is forgotten meanwhile. */
+  readonly job: JobRow | undefined;
   readonly url: string;
   readonly onClose: (outcome?: string) => void;
 }
 
 /** Repeats or resolves runs of a job, or pauses, resumes or forgets the job, after a confirmation. */
-export function JobDialog({ request, runs, isLoop, url, onClose }: JobDialogProps) {
+export function JobDialog({ request, runs, job, url, onClose }: JobDialogProps) {
   const { name } = request;
   const kind = request.action === 'retry' && 'first' in request ? 'retryAll' : request.action;
   const { action, effect, outcome } = TEXTS[kind];
+  const isRetry = request.action === 'retry';
   const describe = (result: string): string => {
+    if (result === 'recorded' && isRetry)
+      return `${name}: ${runs} ${outcome}. ${job?.paused ? RETRY_WAITS : RETRY_STARTS}`;
     if (result === 'recorded') return runs ? `${name}: ${runs} ${outcome}.` : `${name} ${outcome}.`;
     return kind === 'retry'
       ? `${name}: nothing was requested, because ${runs} is completed or resolved, or the job is forgotten.`
@@ -74,7 +78,8 @@ export function JobDialog({ request, runs, isLoop, url, onClose }: JobDialogProp
       describe={describe}
     >
       {runs ? 'In the job' : 'The job'} <b>{name}</b>
-      {runs && `, ${runs}`} {effect}.{request.action === 'retry' && ` ${isLoop ? RETRY_OF_LOOP : RETRY_OF_METHOD}`}
+      {runs && `, ${runs}`} {effect}.{isRetry && ` ${job?.isLoop ? RETRY_OF_LOOP : RETRY_OF_METHOD}`}
+      {isRetry && job?.paused && ` ${RETRY_WAITS}`}
     </ConfirmDialog>
   );
 }

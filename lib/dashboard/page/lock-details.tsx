@@ -17,6 +17,7 @@ export interface LockDetailsProps {
   readonly pastHolds: readonly PastHold[];
   readonly now: number;
   readonly seenAt: number;
+  readonly isOutdated: boolean;
   readonly panel: RefObject<HTMLElement | null>;
   readonly onClose: () => void;
   /** Undefined if this dashboard can't release locks. */
@@ -25,7 +26,7 @@ export interface LockDetailsProps {
 
 /** Everything that is known about one key: its holders, and the earlier ones. */
 export function LockDetails(props: LockDetailsProps) {
-  const { keyName, held, pastHolds, now, seenAt, panel, onClose, onRelease } = props;
+  const { keyName, held, pastHolds, now, seenAt, isOutdated, panel, onClose, onRelease } = props;
   const isSemaphore = held?.slots !== undefined;
   return (
     <section
@@ -42,6 +43,7 @@ export function LockDetails(props: LockDetailsProps) {
           Close
         </button>
       </div>
+      {isOutdated && <p class="dim">As it was at {formatTime(now)}:</p>}
       {!held && <Facts facts={[['state', 'not held']]} />}
       {isSemaphore && <p class="dim">{describeKind(held)} are taken</p>}
       {held?.locks.map((lock) => (
@@ -52,7 +54,7 @@ export function LockDetails(props: LockDetailsProps) {
         </div>
       ))}
       <h3>History</h3>
-      <Timeline pastHolds={pastHolds} locks={held?.locks ?? []} now={now} seenAt={seenAt} />
+      <Timeline pastHolds={pastHolds} locks={held?.locks ?? []} now={now} seenAt={seenAt} isOutdated={isOutdated} />
       <ol id="detail-past" class="past">
         {pastHolds
           .slice(-MAX_PAST_HOLDS)

@@ -1,7 +1,7 @@
 import type { RefObject } from 'preact';
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
 import type { DashboardState } from './dashboard-state.js';
-import { formatCount } from './format.js';
+import { formatCount, formatTime } from './format.js';
 import type { HeldKey } from './held-key.js';
 import { KEY_COLUMN, type LockColumn } from './lock-columns.js';
 import { selectKeys, type LockFilter, type LockSelection } from './lock-selection.js';
@@ -10,12 +10,13 @@ import { LockTable, type LockTableProps } from './lock-table.js';
 export interface LocksCardProps extends Omit<LockTableProps, 'keys' | 'sortedBy' | 'isDescending' | 'onSort'> {
   readonly state: DashboardState;
   readonly keys: ReadonlyMap<string, HeldKey>;
+  readonly isOutdated: boolean;
   /** Says a text to users of a screen reader. */
   readonly say: (text: string) => void;
 }
 
 /** The table of locks, with a search and a filter. */
-export function LocksCard({ state, keys, seenAt, say, ...table }: LocksCardProps) {
+export function LocksCard({ state, keys, seenAt, isOutdated, say, ...table }: LocksCardProps) {
   const [selection, setSelection] = useState<LockSelection>({
     query: '',
     filter: 'all',
@@ -50,7 +51,9 @@ export function LocksCard({ state, keys, seenAt, say, ...table }: LocksCardProps
   return (
     <section class="card locks" aria-labelledby="locks-title">
       <div class="card-head">
-        <h2 id="locks-title">Held locks</h2>
+        <h2 id="locks-title">
+          {isOutdated && state.readAt > 0 ? `Locks held at ${formatTime(state.readAt)}` : 'Held locks'}
+        </h2>
         <span id="count" class="dim">
           {state.readAt === 0 ? '–' : count}
         </span>
@@ -95,7 +98,7 @@ export function LocksCard({ state, keys, seenAt, say, ...table }: LocksCardProps
       <p id="grid-help" class="unseen">
         Use the arrow keys to move between locks, and Enter to open one.
       </p>
-      {selected.length === 0 && (
+      {selected.length === 0 && !isOutdated && (
         <p class="dim note">
           {state.readAt === 0 ? 'Reading the locks …' : keys.size === 0 ? 'No locks are held.' : 'No matching locks.'}
         </p>

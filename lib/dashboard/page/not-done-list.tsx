@@ -6,12 +6,13 @@ import './not-done-list.css';
 export interface NotDoneListProps {
   readonly name: string;
   readonly ranges: readonly NotDoneRow[];
+  readonly isPaused: boolean;
   /** Undefined if this dashboard changes nothing. */
   readonly onRequest: ((change: JobChange) => void) | undefined;
 }
 
 /** The scheduled times of a job that are neither completed nor resolved. */
-export function NotDoneList({ name, ranges, onRequest }: NotDoneListProps) {
+export function NotDoneList({ name, ranges, isPaused, onRequest }: NotDoneListProps) {
   return (
     <div class="not-done">
       <h3>Not done</h3>
@@ -22,7 +23,7 @@ export function NotDoneList({ name, ranges, onRequest }: NotDoneListProps) {
             <p>
               <b>{range.result}:</b> {range.description}
               {range.count === undefined && ', not counted yet'}
-              {range.isRetrying && '. The retry is under way.'}
+              {range.isRetrying && (isPaused ? '. The retry waits for “Resume”.' : '. The retry is under way.')}
             </p>
             {onRequest && <RangeActions name={name} range={range} onRequest={onRequest} />}
           </li>

@@ -1,11 +1,11 @@
 import type { FailoverState, StoreHealth } from '../../stores/lock-store.js';
-import { conditionOf, type DashboardState } from './dashboard-state.js';
+import { conditionOf, INITIAL_STATE, type DashboardState } from './dashboard-state.js';
 import { formatCount, formatProcess, formatTime } from './format.js';
 import { problemOf } from './job-problem.js';
 import type { ConnectionStatus } from './update-stream.js';
 import './page-header.css';
 
-export const CONNECTION_STATES: Readonly<Record<ConnectionStatus, string>> = {
+const CONNECTION_STATES: Readonly<Record<ConnectionStatus, string>> = {
   live: 'live',
   lost: 'not connected',
   paused: 'paused',
@@ -26,7 +26,9 @@ export interface PageHeaderProps {
 }
 
 /** The name of the lock manager, the state of the connection and of the store, and the present problems. */
-export function PageHeader({ state, connection, seenAt }: PageHeaderProps) {
+export function PageHeader({ state: known, connection, seenAt }: PageHeaderProps) {
+  // Without a connection, nothing is known about the present.
+  const state = connection === 'live' ? known : { ...INITIAL_STATE, server: known.server };
   const { server, health, readError, readAt } = state;
   const failoverState = health?.failoverState;
   const storeStatus = health && storeStatusOf(health);

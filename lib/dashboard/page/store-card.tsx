@@ -3,19 +3,28 @@ import type { DashboardState } from './dashboard-state.js';
 import { formatLatency, formatTime } from './format.js';
 import './store-card.css';
 
-const NODE_STATES: Readonly<Record<NodeHealth['state'], string>> = {
+type ShownNode = Omit<NodeHealth, 'state'> & { readonly state: NodeHealth['state'] | 'unknown' };
+
+const NODE_STATES: Readonly<Record<ShownNode['state'], string>> = {
   up: 'up',
   quarantine: 'in quarantine',
   down: 'down',
+  unknown: 'unknown',
 };
 
+export interface StoreCardProps {
+  readonly state: DashboardState;
+  readonly isOutdated: boolean;
+}
+
 /** The servers of the store, with their last response times. */
-export function StoreCard({ state: { health, latencies } }: { readonly state: DashboardState }) {
+export function StoreCard({ state: { health, latencies }, isOutdated }: StoreCardProps) {
+  const nodes = health?.nodes.map((each): ShownNode => (isOutdated ? { node: each.node, state: 'unknown' } : each));
   return (
     <section class="card" aria-labelledby="nodes-title">
       <h2 id="nodes-title">Store</h2>
       <ul class="nodes">
-        {health?.nodes.map(({ node, state, latencyMs, reason, untilMs }) => (
+        {nodes?.map(({ node, state, latencyMs, reason, untilMs }) => (
           <li key={node} class={`node ${state}`}>
             <span class="name">{node}</span>
             <span class="state">
@@ -28,7 +37,7 @@ export function StoreCard({ state: { health, latencies } }: { readonly state: Da
           </li>
         ))}
       </ul>
-      {health?.nodes.length === 0 && <p class="dim">This store has no nodes to show.</p>}
+      {nodes?.length === 0 && <p class="dim">This store has no nodes to show.</p>}
     </section>
   );
 }

@@ -6,10 +6,13 @@ export interface TilesProps {
   readonly state: DashboardState;
   readonly seenAt: number;
   readonly lossCount: number;
+  readonly isOutdated: boolean;
 }
 
+const UNKNOWN = '–';
+
 /** The most important numbers. */
-export function Tiles({ state: { locks, truncated, jobs }, seenAt, lossCount }: TilesProps) {
+export function Tiles({ state: { locks, truncated, jobs }, seenAt, lossCount, isOutdated }: TilesProps) {
   const all = [...locks.values()];
   const waiters = all.flatMap((lock) => lock.waiters ?? []);
   const lateCount = all.filter((lock) => conditionOf(lock, seenAt) !== 'well').length;
@@ -17,23 +20,19 @@ export function Tiles({ state: { locks, truncated, jobs }, seenAt, lossCount }: 
   const isWaitingUnknown = waiters.length === 0 && all.length > 0;
   const waitingCount = waiters.reduce((sum, count) => sum + count, 0);
   const problemCount = jobs.filter(hasProblem).length;
+  const format = (count: number, suffix = ''): string => (isOutdated ? UNKNOWN : count.toLocaleString('en') + suffix);
   return (
     <dl class={`tiles ${jobs.length > 0 ? 'with-jobs' : ''}`}>
       {jobs.length > 0 && (
         <>
-          <Tile id="jobs" title="Jobs" value={jobs.length.toLocaleString('en')} />
-          <Tile
-            id="problems"
-            title="Jobs with a problem"
-            value={problemCount.toLocaleString('en')}
-            isAlarm={problemCount > 0}
-          />
+          <Tile id="jobs" title="Jobs" value={format(jobs.length)} />
+          <Tile id="problems" title="Jobs with a problem" value={format(problemCount)} isAlarm={problemCount > 0} />
         </>
       )}
-      <Tile id="held" title="Locks held" value={`${all.length.toLocaleString('en')}${truncated ? '+' : ''}`} />
-      <Tile id="waiting" title="Waiting processes" value={isWaitingUnknown ? '–' : waitingCount.toLocaleString('en')} />
-      <Tile id="late" title="Renewal overdue" value={lateCount.toLocaleString('en')} isAlarm={lateCount > 0} />
-      <Tile id="lost" title="Locks lost" value={lossCount.toLocaleString('en')} isAlarm={lossCount > 0} />
+      <Tile id="held" title="Locks held" value={format(all.length, truncated ? '+' : '')} />
+      <Tile id="waiting" title="Waiting processes" value={isWaitingUnknown ? UNKNOWN : format(waitingCount)} />
+      <Tile id="late" title="Renewal overdue" value={format(lateCount)} isAlarm={lateCount > 0} />
+      <Tile id="lost" title="Locks lost" value={format(lossCount)} isAlarm={lossCount > 0} />
     </dl>
   );
 }

@@ -31,10 +31,11 @@ export interface TimelineProps {
   readonly locks: readonly LockRow[];
   readonly now: number;
   readonly seenAt: number;
+  readonly isOutdated?: boolean;
 }
 
 /** Returns the lanes, with the latest holder last, and the time that they cover. */
-export function layoutTimeline({ pastHolds, locks, now, seenAt }: TimelineProps) {
+export function layoutTimeline({ pastHolds, locks, now, seenAt, isOutdated = false }: TimelineProps) {
   const starts = [
     ...pastHolds.slice(-MAX_HOLDS).map(({ from, to }) => from ?? to),
     ...locks.map(({ since = now }) => since),
@@ -61,7 +62,12 @@ export function layoutTimeline({ pastHolds, locks, now, seenAt }: TimelineProps)
   for (const lock of locks) {
     const { since = now } = lock;
     const kind = `held ${conditionOf(lock, seenAt)}`;
-    add(formatProcess(lock), { from: since, to: now, kind, title: `since ${formatTime(since)}, held now` });
+    add(formatProcess(lock), {
+      from: since,
+      to: now,
+      kind,
+      title: `since ${formatTime(since)}, held ${isOutdated ? `at ${formatTime(now)}` : 'now'}`,
+    });
   }
   return { spanMs, lanes: [...lanes.values()].slice(-MAX_LANES), hasMoreLanes: lanes.size > MAX_LANES };
 }
@@ -88,6 +94,7 @@ export function Timeline(props: TimelineProps) {
   const height = lanes.length * LANE_HEIGHT + AXIS_HEIGHT;
   const toX = (time: number): number => ((Math.max(time, from) - from) / spanMs) * WIDTH;
   const label = `${formatCount(lanes.length, 'process', 'processes')} in the last ${formatSpacedDuration(spanMs)}`;
+  const endLabel = props.isOutdated ? '0 s' : 'now';
   const diagram = (
     <svg height={height} role="img" aria-label={label} class="timeline">
       {Array.from({ length: TICKS + 1 }, (_, index) => {
@@ -97,7 +104,7 @@ export function Timeline(props: TimelineProps) {
           <g key={index} class="tick">
             <line x1={x} x2={x} y1={0} y2={height - AXIS_HEIGHT} />
             <text x={x} y={height - 6} text-anchor={anchor}>
-              {index === TICKS ? 'now' : `−${formatSpacedDuration(spanMs * (1 - index / TICKS))}`}
+              {index === TICKS ? endLabel : `−${formatSpacedDuration(spanMs * (1 - index / TICKS))}`}
             </text>
           </g>
         );

@@ -1,5 +1,9 @@
 import type { VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
+import { useFocusRecovery } from '../../../lib/dashboard/page/focus-recovery.js';
+import { formatDateTime } from '../../../lib/dashboard/page/format.js';
+import { NoticeBar } from '../../../lib/dashboard/page/notice-bar.js';
+import { MAX_SILENCE_MS } from '../../../lib/dashboard/protocol.js';
 import type { DemoState } from '../protocol.js';
 import { ScenarioCard } from './scenario-card.js';
 import { ShopCards } from './shop-cards.js';
@@ -7,15 +11,17 @@ import { ShopCards } from './shop-cards.js';
 const POLL_MS = 400;
 
 export function App(): VNode {
-  const [state, setState] = useState<DemoState>();
+  const [state, setState] = useState<DemoState & { readonly receivedAt: number }>();
   const [problem, setProblem] = useState<string>();
   const [refusal, setRefusal] = useState<{ id: string; message: string }>();
+  const isOutdated = problem !== undefined;
+  useFocusRecovery();
 
   useEffect(() => {
     const poll = async (): Promise<void> => {
       try {
-        const next = (await (await send('GET', '/state')).json()) as DemoState;
-        setState(next);
+        const next = JSON.parse(await send('GET', '/state')) as DemoState;
+        setState({ ...next, receivedAt: Date.now() });
         setProblem(undefined);
         if (!next.scenarios.some(({ isRunning }) => isRunning)) setRefusal(undefined);
       } catch (error) {
@@ -42,19 +48,15 @@ export function App(): VNode {
           </a>
         )}
       </header>
-      {problem && (
-        <p class="banner" role="alert">
-          {problem}
-        </p>
-      )}
       {state && (
-        <main>
+        <main class={isOutdated ? 'outdated' : undefined}>
           <Setup isOneProcess={state.isOneProcess} />
-          <ShopCards state={state} />
+          <ShopCards state={state} isOutdated={isOutdated} />
           {state.scenarios.map((scenario) => (
             <ScenarioCard
               key={scenario.id}
               scenario={scenario}
+              isOutdated={isOutdated}
               dashboardUrl={state.dashboardUrl}
               refusal={refusal?.id === scenario.id ? refusal.message : undefined}
               onRun={() => run(scenario.id)}
@@ -62,6 +64,18 @@ export function App(): VNode {
           ))}
         </main>
       )}
+      <NoticeBar>
+        {isOutdated && (
+          <p id="connection-notice" role="alert">
+            {problem}{' '}
+            {state && (
+              <>
+                This page shows the data of <time>{formatDateTime(state.receivedAt)}</time>.
+              </>
+            )}
+          </p>
+        )}
+      </NoticeBar>
     </>
   );
 }
@@ -76,10 +90,16 @@ function Setup({ isOneProcess }: { readonly isOneProcess: boolean }): VNode {
   );
 }
 
-/** @throws Error with a message for the user. */
-async function send(method: 'GET' | 'POST', path: string): Promise<Response> {
-  const response = await fetch(path, { method }).catch(() => undefined);
-  if (!response) throw new Error('The demo does not respond. Run npm start, and open the address that it prints.');
-  if (!response.ok) throw new Error(await response.text());
-  return response;
+/**
+ * Returns the body of the response.
+ * @throws Error with a message for the user.
+ */
+async function send(method: 'GET' | 'POST', path: string): Promise<string> {
+  // A frozen server accepts the connection, and never responds.
+  const response = await fetch(path, { method, signal: AbortSignal.timeout(MAX_SILENCE_MS) }).catch(() => undefined);
+  const body = await response?.text().catch(() => undefined);
+  if (!response || body === undefined)
+    throw new Error('The demo does not respond. Run npm start, and open the address that it prints.');
+  if (!response.ok) throw new Error(body);
+  return body;
 }

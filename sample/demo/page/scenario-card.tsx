@@ -4,15 +4,17 @@ import type { Check, Outcome, ScenarioState, SourceExcerpt } from '../protocol.j
 
 interface ScenarioCardProps {
   readonly scenario: ScenarioState;
+  readonly isOutdated: boolean;
   readonly dashboardUrl: string;
   /** Why the last press of the button has started nothing. */
   readonly refusal: string | undefined;
   readonly onRun: () => void;
 }
 
-export function ScenarioCard({ scenario, dashboardUrl, refusal, onRun }: ScenarioCardProps): VNode {
-  const { title, explanation, unavailable, isRunning, outcomes, source } = scenario;
-  const action = isRunning ? 'Running …' : 'Run';
+export function ScenarioCard({ scenario, isOutdated, dashboardUrl, refusal, onRun }: ScenarioCardProps): VNode {
+  const { title, explanation, unavailable, isRunning, source } = scenario;
+  const outcomes = isOutdated ? scenario.outcomes.map(withoutProgress) : scenario.outcomes;
+  const action = isRunning && !isOutdated ? 'Running …' : 'Run';
   const isWaiting = outcomes.some(({ state }) => state === 'waiting');
   return (
     <section class="card scenario" aria-label={title}>
@@ -45,6 +47,12 @@ export function ScenarioCard({ scenario, dashboardUrl, refusal, onRun }: Scenari
       )}
     </section>
   );
+}
+
+/** Without a connection, only a result that was final is still true. */
+function withoutProgress(outcome: Outcome): Outcome {
+  const isOpen = outcome.state === 'running' || outcome.state === 'waiting';
+  return isOpen ? { ...outcome, state: 'not run', summary: 'The result is unknown' } : outcome;
 }
 
 function OutcomeColumn({ outcome }: { readonly outcome: Outcome }): VNode {

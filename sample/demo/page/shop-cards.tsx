@@ -1,7 +1,12 @@
 import type { ComponentChild, VNode } from 'preact';
 import type { DemoState } from '../protocol.js';
 
-export function ShopCards({ state }: { readonly state: DemoState }): VNode {
+interface ShopCardsProps {
+  readonly state: DemoState;
+  readonly isOutdated: boolean;
+}
+
+export function ShopCards({ state, isOutdated }: ShopCardsProps): VNode {
   const { instances, tickets, accounts, unpaidFees, billingRuns } = state;
   const sold = tickets.filter(({ buyer }) => buyer !== null);
   const free = tickets.filter(({ buyer }) => buyer === null).map(({ id }) => id);
@@ -15,7 +20,7 @@ export function ShopCards({ state }: { readonly state: DemoState }): VNode {
         rows={instances.map(({ name, url, state }) => [
           name,
           url.replace('http://', ''),
-          <span class={`pill ${state === 'running' ? 'up' : 'degraded'}`}>{state}</span>,
+          isOutdated ? 'unknown' : <span class={`pill ${state === 'running' ? 'up' : 'degraded'}`}>{state}</span>,
         ])}
       />
       <TableCard

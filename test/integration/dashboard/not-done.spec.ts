@@ -2,12 +2,14 @@ import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { Injectable, Module, type INestApplication } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
+import type { Locator } from 'playwright-core';
 import { DistributedLockModule, LockManager, MemoryStore, ScheduledTime, WithLock } from 'nestjs-fenced-lock';
 import { LockDashboardModule } from 'nestjs-fenced-lock/dashboard';
 import { TestBrowser } from '../../support/servers/browser.js';
 import { eventually } from '../../support/eventually.js';
 import { contrastFaults } from './contrast.js';
 import { DashboardPage } from './dashboard-page.js';
+import { findHidden, PHONE } from './notices.js';
 
 const NAME = 'Billing.bill';
 const DAY_MS = 86_400_000;
@@ -18,13 +20,14 @@ const LATEST = TODAY < Date.now() ? TODAY : TODAY - DAY_MS;
 const daysAgo = (days: number) => LATEST - days * DAY_MS;
 const textOf = (days: number) => new Date(daysAgo(days)).toISOString().replace(/T(.{8}).*/, ' $1 UTC');
 const billed: number[] = [];
+let isBroken = true;
 
 @Injectable()
 class Billing {
   @Cron(`0 ${HOUR} * * *`, { timeZone: 'UTC' })
   @WithLock('billing')
   async bill(@ScheduledTime() time: Date): Promise<void> {
-    if (Number(time) === daysAgo(1)) throw new RangeError();
+    if (isBroken && Number(time) === daysAgo(1)) throw new RangeError();
     billed.push(Number(time));
   }
 }
@@ -124,4 +127,44 @@ describe('The dashboard, for a job with runs that are not done', () => {
     await dialog.getByText('The request failed. It is unknown whether a run has completed this time.').waitFor();
     expect(faults.list).toEqual([]);
   }, 60_000);
+
+  it('keeps the focus after a failed request and a retry, which waits for "Resume" in a pause', async () => {
+    const { page, dialog } = await DashboardPage.open(browser, `${await app.getUrl()}/locks`, { viewport: PHONE });
+    const button = (name: string) => page.locator('main').getByRole('button', { name });
+    const hasFocus = (element: Locator) => element.and(page.locator(':focus')).waitFor({ timeout: 30_000 });
+    const confirm = async (): Promise<void> => {
+      await hasFocus(dialog.getByRole('button', { name: 'Cancel' }));
+      await page.keyboard.press('Tab');
+      await page.keyboard.press('Enter');
+    };
+    isBroken = false;
+    await button(NAME).press('Enter');
+
+    // The button is where the notice appears.
+    await page.evaluate('scrollTo(0, 0)');
+    await page.setViewportSize({ ...PHONE, height: Math.ceil((await button('Pause').boundingBox())!.y) + 70 });
+    await page.route('**/jobs', (route) => route.fulfill({ status: 503 }), { times: 1 });
+    await button('Pause').press('Enter');
+    await confirm();
+    await dialog.getByText('The request failed').waitFor();
+    await hasFocus(dialog.getByRole('button', { name: 'Pause' }));
+    await page.keyboard.press('Enter');
+    await page.locator('#notice', { hasText: 'is paused' }).waitFor();
+    await hasFocus(button('Resume'));
+    await eventually(async () => expect(await findHidden(page.locator('#notice, .job-actions button'))).toEqual([]));
+
+    await page.setViewportSize(PHONE);
+    await button(`Run: the run for ${textOf(1)}`).press('Enter');
+    await dialog.getByText('The job is paused, so the retry waits for “Resume”.').waitFor();
+    await confirm();
+    await page.locator('#notice', { hasText: 'the retry waits for “Resume”' }).waitFor();
+    await page.getByText('A retry waits for “Resume”.').waitFor();
+    expect(billed).not.toContain(daysAgo(1));
+
+    await button(`Run: the run for ${textOf(1)}`).focus();
+    await app.get(LockManager).resumeJob(NAME);
+    await page.locator('.not-done').waitFor({ state: 'detached' });
+    expect(billed).toContain(daysAgo(1));
+    await hasFocus(button(NAME));
+  }, 120_000);
 });

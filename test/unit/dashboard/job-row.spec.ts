@@ -14,6 +14,20 @@ function failed(details: Partial<IncompleteRun> = {}, job = HEALTHY): JobStatus 
   return { ...job, incomplete: { scheduledAt: DUE, result: 'failed', attempts: 1, ...details } };
 }
 
+describe('A paused job', () => {
+  const paused = { ...HEALTHY, paused: { by: 'admin', since: DUE } };
+
+  it('says that a requested retry waits for "Resume"', () => {
+    const row = toJobRow(failed({ retry: 'requested' }, paused), '');
+    expect(row.paused?.hasRetry).toBe(true);
+    expect(row.summary).toContain('its retry waits for “Resume”');
+  });
+
+  it('has no retry without a request', () => {
+    expect(toJobRow(failed({}, paused), '').paused).not.toHaveProperty('hasRetry');
+  });
+});
+
 describe('The advised action for a job', () => {
   it.each([
     ['a failed run', 'retry', failed()],
