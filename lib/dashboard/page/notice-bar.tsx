@@ -13,6 +13,8 @@ export function NoticeBar({ children }: { readonly children: ComponentChildren }
     const element = bar.current!;
     const observer = new ResizeObserver(() => uncoverControls(element.getBoundingClientRect()));
     observer.observe(element);
+    // The update that shows the effect of an action can arrive after its notice, and move the buttons.
+    observer.observe(document.body);
     return () => observer.disconnect();
   }, []);
   return (

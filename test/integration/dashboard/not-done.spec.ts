@@ -151,7 +151,12 @@ describe('The dashboard, for a job with runs that are not done', () => {
     await page.keyboard.press('Enter');
     await page.locator('#notice', { hasText: 'is paused' }).waitFor();
     await hasFocus(button('Resume'));
-    await eventually(async () => expect(await findHidden(page.locator('#notice, .job-actions button'))).toEqual([]));
+    const expectUncovered = () =>
+      eventually(async () => expect(await findHidden(page.locator('#notice, .job-actions button'))).toEqual([]));
+    await expectUncovered();
+    // A row can grow after the notice has appeared.
+    await page.locator('.job-actions').evaluate((element) => (element.style.paddingTop = '30px'));
+    await expectUncovered();
 
     await page.setViewportSize(PHONE);
     await button(`Run: the run for ${textOf(1)}`).press('Enter');
