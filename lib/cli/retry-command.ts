@@ -1,6 +1,5 @@
 import { formatTime } from '../common/errors.js';
 import { quote } from '../common/redact.js';
-import { hasOnlyUnknownTimes, outcomeOf } from '../jobs/record/outcome-facts.js';
 import { hasNextRun, type WatchedJob } from '../jobs/reporting/job-attention.js';
 import { commandFor, resolveCommand } from '../jobs/reporting/texts/advised-commands.js';
 import { describeKeyCondition } from '../jobs/reporting/texts/incomplete-runs.js';
@@ -10,6 +9,7 @@ import { isUnattended } from '../jobs/reporting/job-status.js';
 import type { LockManager } from '../manager/lock-manager.js';
 import { toDecision, type Outcome } from './job-action.js';
 import type { CliArguments } from './usage.js';
+import { hasOnlyUnknownTimes, outcomeOf } from '../jobs/record/past-runs.js';
 
 export async function retryRun(
   locks: LockManager,

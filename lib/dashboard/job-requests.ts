@@ -1,9 +1,9 @@
 import type { LockOptionsError } from '../common/errors.js';
 import { quote } from '../common/redact.js';
-import { outcomeOf } from '../jobs/record/outcome-facts.js';
 import { commandFor } from '../jobs/reporting/texts/advised-commands.js';
 import type { LockManager } from '../manager/lock-manager.js';
 import type { JobRequest } from './protocol.js';
+import { outcomeOf } from '../jobs/record/past-runs.js';
 
 /** Stores what an operator wants. Returns false if the request no longer applies to the job. */
 export function recordRequest(locks: LockManager, request: JobRequest, client: string): Promise<boolean> {

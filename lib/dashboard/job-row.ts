@@ -1,4 +1,3 @@
-import { outcomeOf } from '../jobs/record/outcome-facts.js';
 import { hasNextRun, type ReportedJob } from '../jobs/reporting/job-attention.js';
 import type { NotDoneRange } from '../jobs/reporting/not-done.js';
 import { explainIncomplete } from '../jobs/reporting/texts/incomplete-runs.js';
@@ -11,6 +10,7 @@ import { MAX_LOG_ENTRIES } from '../stores/support/shared-logs.js';
 import { summarizeProblem } from './problem-summary.js';
 import type { JobRow, NotDoneRow } from './protocol.js';
 import { findCurrentSchedule } from '../jobs/record/job-record.js';
+import { outcomeOf } from '../jobs/record/past-runs.js';
 import { hasRetryableRuns } from '../jobs/record/range-retries.js';
 
 const PAUSE_ADVICE = 'If it still does, pause the job until you have fixed the cause.';

@@ -1,7 +1,7 @@
 import { canRetry, latestEntry, type IncompleteRun } from '../planning/incomplete-run.js';
 import { findUndecidedRun, latestUndecidedTime } from '../planning/open-decisions.js';
 import { findTime, type JobRecord } from '../record/job-record.js';
-import { outcomeOf } from '../record/outcome-facts.js';
+import { isClosed, outcomeOf } from '../record/past-runs.js';
 import { findRequest, isOpenRequest } from '../record/requested-runs.js';
 import type { ListedJob } from './job-overview.js';
 
@@ -68,7 +68,6 @@ function hasUnfulfilledRequest(record: JobRecord, time: number): boolean {
 function isClosedForRetry(record: JobRecord, time: number): boolean {
   const outcome = outcomeOf(record, time);
   const request = findRequest(record, time);
-  const isReopened =
-    (request && isOpenRequest(request)) || (record.decision?.kind === 'retry' && record.decision.time === time);
-  return outcome === 'done' || outcome === 'empty' || (outcome === 'resolved' && !isReopened);
+  const isRequested = request !== undefined && isOpenRequest(request);
+  return outcome === 'done' || outcome === 'empty' || (isClosed(record, time) && !isRequested);
 }

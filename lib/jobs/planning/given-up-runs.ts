@@ -10,7 +10,7 @@ import {
 import { enclosesBacklog, toOpenSpan } from '../record/ledger-facts.js';
 import { opened, withTidyLedger } from '../record/ledger-transitions.js';
 import type { OpenSpan } from '../record/ledger.js';
-import { contains, spanAt } from '../record/span.js';
+import { givenUpSpansOf } from '../record/past-runs.js';
 import { describeDifference, findOtherInCharge } from '../record/schedule-states.js';
 import { findRequest } from '../record/requested-runs.js';
 import { isWaiting } from '../record/time-entry.js';
@@ -35,15 +35,15 @@ export function withGivenUpRuns(record: JobRecord, own: JobSchedule | undefined,
   const { catchesUpAll, isOff } = findCurrentSchedule(record) ?? {};
   const spans = catchesUpAll || isOff ? findSpansOfEntries(record, own, now) : [];
   const next = opened(record, spans, own, now);
-  const complete = opened(next, findAbandonedSpan(next), own, now);
-  return own && complete.ledger ? withTidyLedger(complete, own, now) : complete;
+  return own && next.ledger ? withTidyLedger(next, own, now) : next;
 }
 
 /** Returns the runs in the ledger that wait for a person, oldest first. */
 export function findGivenUpRuns(record: JobRecord, now: number): IncompleteRun[] {
-  if (!record.ledger) return [];
+  const spans = givenUpSpansOf(record);
+  if (spans.length === 0) return [];
   const latest = findIncompleteRun(record, now);
-  return record.ledger.open.flatMap((span) => {
+  return spans.flatMap((span) => {
     if (span.first < span.last) return toRun(record, span);
     // In a pause, and while the job is off, a retry still waits for a person.
     const canStart = !isPaused(record) && !findCurrentSchedule(record)?.isOff;
@@ -84,16 +84,6 @@ function findSpansOfEntries(record: JobRecord, own: JobSchedule | undefined, now
     const [first, last] = [entry.time + 1, Math.min(next.time - 1, now)];
     return [...spans, { first, last, schedule: entry.schedule, result: 'missed', executions: 0 }];
   });
-}
-
-/** A release without a ledger keeps only the last run that it has given up. */
-function findAbandonedSpan(record: JobRecord): OpenSpan[] {
-  const { abandoned, ledger } = record;
-  const current = findCurrentSchedule(record);
-  if (!abandoned || abandoned.isResolved || !current) return [];
-  const { time, state, executions } = abandoned;
-  if (ledger?.open.some((span) => contains(span, spanAt(time)))) return [];
-  return [{ ...spanAt(time), schedule: scheduleIdOf(current), result: state, executions, count: 1 }];
 }
 
 function toRun(record: JobRecord, span: OpenSpan): IncompleteRun {

@@ -6,7 +6,6 @@ import {
   findCurrentSchedule,
   findTime,
   hasCommonTimes,
-  isDoneOrResolved,
   isInPause,
   runOf,
   scheduleIdOf,
@@ -15,7 +14,7 @@ import {
   type Obstacle,
   type ScheduleName,
 } from '../record/job-record.js';
-import { outcomeOf } from '../record/outcome-facts.js';
+import { isDoneOrResolved, outcomeOf } from '../record/past-runs.js';
 import type { Span } from '../record/span.js';
 import { describeDifference, findOtherInCharge, findSchedule, standingOf } from '../record/schedule-states.js';
 import { isOpenRequest } from '../record/requested-runs.js';

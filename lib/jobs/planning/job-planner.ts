@@ -7,13 +7,13 @@ import {
   findCurrentSchedule,
   findTime,
   hasCommonTimes,
-  isDoneOrResolved,
   isInPause,
   isPaused,
   recordIdOf,
   START_GRACE_MS,
   type JobRecord,
 } from '../record/job-record.js';
+import { givenUpSpansOf, isDoneOrResolved } from '../record/past-runs.js';
 import { findOtherInCharge, findPredecessor } from '../record/schedule-states.js';
 import { findRequests } from '../record/requested-runs.js';
 import { findFailedRun, findOpenRangeRetries } from '../record/range-retries.js';
@@ -66,7 +66,6 @@ export interface Plan {
   readonly incomplete: IncompleteRun | undefined;
   /** The problems of earlier times. After their report, the times before `settledBefore` are settled. */
   readonly earlier: readonly IncompleteRun[];
-  readonly earlierEntries: readonly TimeEntry[];
   readonly settledBefore: number;
   /** The executions that are lost if their lock ends. */
   readonly running: readonly Holding[];
@@ -83,9 +82,7 @@ export function planJob(record: JobRecord, active: ActiveJob | undefined, now: n
   const firstOwed = next ?? findBacklogWhileOff(record, entries, now);
   const settledBefore = Math.min(findSettledTime(record, entries, now), firstOwed?.time ?? Infinity);
   const earlierTimes = new Set(entries.map(({ time }) => time).filter((time) => time < settledBefore));
-  const earlierEntries = [...earlierTimes]
-    .map((time) => decidingEntry(entries, time))
-    .filter((entry) => toIncompleteRun(record, entry, now));
+  const earlier = [...earlierTimes].flatMap((time) => toIncompleteRun(record, decidingEntry(entries, time), now) ?? []);
   const [request] = findRequests(record, 'waiting');
   const mayBeRetried = (latest && awaitsOperator(record, latest, now)) || isBeingRepaired(record, now);
   const checks = [
@@ -102,8 +99,7 @@ export function planJob(record: JobRecord, active: ActiveJob | undefined, now: n
     start,
     due: isPaused(record) ? undefined : (findDue(record, now) ?? dueInRangeRetry),
     incomplete,
-    earlier: earlierEntries.map((entry) => toIncompleteRun(record, entry, now)!),
-    earlierEntries,
+    earlier,
     settledBefore,
     running: findHoldings({ ...record, times: entries }),
     checkAt: Math.min(...checks.filter((at) => at > now)),
@@ -262,9 +258,9 @@ function nextDueCheck(record: JobRecord, active: ActiveJob | undefined): number 
 
 /** An operator who has retried a range, or one of several runs that were given up, is likely to act on the rest. */
 function isBeingRepaired(record: JobRecord, now: number): boolean {
-  const { ledger, rangeRetries = [], requests = [] } = record;
+  const { rangeRetries = [], requests = [] } = record;
   if (findOpenRangeRetries(record).length > 0) return true;
-  const hasRest = (ledger?.open.length ?? 0) > 0 || rangeRetries.some((each) => findFailedRun(record, each));
+  const hasRest = givenUpSpansOf(record).length > 0 || rangeRetries.some((each) => findFailedRun(record, each));
   return hasRest && requests.some(({ at }) => now - at < RECONSIDER_MS);
 }
 

@@ -1,6 +1,6 @@
 import { currentScheduleOf, type JobRecord } from '../record/job-record.js';
 import { decided } from '../record/job-transitions.js';
-import { findNotDoneSpans } from '../record/outcome-facts.js';
+import { findNotDoneSpans, withoutDecisions } from '../record/past-runs.js';
 import { contains, spanAt, subtract, within, type Span } from '../record/span.js';
 import type { TimeEntry } from '../record/time-entry.js';
 import {
@@ -32,15 +32,11 @@ export function findUndecidedRun(record: JobRecord, time: number, now: number): 
   return run && { entry, run };
 }
 
-function withoutDecisions(record: JobRecord): JobRecord {
-  return { ...record, decision: undefined, ledger: undefined };
-}
-
 /** Returns the time in the span that needs a decision in the record: the latest one, or one that `catchUp` would start. */
 export function findTimeToResolve(record: JobRecord, span: Span, now: number): number | undefined {
   const latest = latestUndecidedTime(record, now);
   if (latest !== undefined && contains(span, spanAt(latest))) return latest;
-  // The ledger takes the times of a longer span. A single entry gets a decision.
+  // A longer span is closed as a whole. A single entry gets a decision.
   if (!currentScheduleOf(record).catchesUpAll || span.first < span.last) return undefined;
   return owedEntries(record, now).find(
     (entry) => entry.time === span.first && findRetry(record, entry, now) === 'catchUp',

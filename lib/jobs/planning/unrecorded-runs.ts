@@ -1,9 +1,9 @@
 import { groupBy } from '../../common/group-by.js';
 import type { JobSchedule } from '../job.js';
 import type { JobRecord } from '../record/job-record.js';
-import { findOutcomes, outcomeOf } from '../record/outcome-facts.js';
 import { withOutcomes } from '../record/outcome-transitions.js';
 import type { Outcome, OutcomeSpan } from '../record/outcomes.js';
+import { findOutcomes, outcomeOf } from '../record/past-runs.js';
 import { findRequest } from '../record/requested-runs.js';
 import { findTimeAfter } from '../record/schedule-states.js';
 import { within, type Span } from '../record/span.js';

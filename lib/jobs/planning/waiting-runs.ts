@@ -1,6 +1,7 @@
 import { currentScheduleOf, findCurrentSchedule, type JobRecord } from '../record/job-record.js';
 import { enclosesBacklog } from '../record/ledger-facts.js';
 import { isNotDone } from '../record/outcomes.js';
+import { closedSpansOf } from '../record/past-runs.js';
 import { overlaps, spanAt, subtract, within, type Span } from '../record/span.js';
 import { isWaiting, type TimeEntry } from '../record/time-entry.js';
 import { decidingEntry, findRetry, owedEntries } from './incomplete-run.js';
@@ -20,7 +21,7 @@ export function findWaitingSpans(record: JobRecord, now: number): Span[] {
       ...(findRetry(record, entry, now) === 'catchUp' ? [spanAt(entry.time)] : []),
     ];
   });
-  return spans.flatMap((span) => subtract(span, record.ledger?.closed ?? []));
+  return spans.flatMap((span) => subtract(span, closedSpansOf(record)));
 }
 
 /** Returns the span between two successive entries, if times can wait in it. */
@@ -49,8 +50,9 @@ export function findStartableSpans(record: JobRecord, now: number): Span[] {
 }
 
 /** Returns the parts of a backlog that an operator has resolved, oldest first. */
-export function findResolvedSpans({ decision, ledger }: JobRecord, backlog: Span): Span[] {
-  const closed = ledger?.closed ?? [];
+export function findResolvedSpans(record: JobRecord, backlog: Span): Span[] {
+  const { decision } = record;
+  const closed = closedSpansOf(record);
   const decided = decision?.kind === 'resolved' ? subtract(spanAt(decision.time), closed) : [];
   return within([...closed, ...decided], backlog).sort((one, other) => one.first - other.first);
 }

@@ -1,6 +1,7 @@
 import type { JobSchedule } from '../job.js';
 import { latestTime, type TimeAfter } from '../schedule/scheduled-times.js';
-import { isClosed, isHandled, isSameSchedule, isDoneOrResolved, scheduleIdOf, type JobRecord } from './job-record.js';
+import { isSameSchedule, scheduleIdOf, type JobRecord } from './job-record.js';
+import { isClosed, isDoneOrResolved, isHandled } from './past-runs.js';
 import { merge } from './record-merge.js';
 import { isWaiting, type TimeEntry } from './time-entry.js';
 

@@ -1,7 +1,7 @@
 import { shortHash, type JobLabel } from '../job-identity.js';
 import { JOB_KINDS } from '../job-kind.js';
 import type { Ledger } from './ledger.js';
-import { contains, spanAt, type Span } from './span.js';
+import { type Span } from './span.js';
 import type { Outcomes } from './outcomes.js';
 import type { RunEntry, TimeEntry } from './time-entry.js';
 
@@ -66,16 +66,6 @@ export interface Pause {
   /** The start and the end of the previous pause. Several pauses count as one until an instance has seen their end. */
   readonly earlierSince?: number | undefined;
   readonly earlierUntil?: number | undefined;
-}
-
-/** With `times: 'all'`: a run that was given up before a later one, which does not cover its work. */
-export interface AbandonedRun {
-  /** Orders the copies: the scheduled time, and 1 ms more once the run is resolved. */
-  readonly at: number;
-  readonly time: number;
-  readonly state: 'failed' | 'lost';
-  readonly executions: number;
-  readonly isResolved?: boolean | undefined;
 }
 
 /** If two copies of a record have different states for one request, the later state in this list counts. */
@@ -149,8 +139,6 @@ export interface JobRecord {
   readonly pause?: Pause | undefined;
   /** With `times: 'all'`: the times that were given up, and those that were resolved while they waited. */
   readonly ledger?: Ledger | undefined;
-  /** The last run that was given up, for releases without a ledger. */
-  readonly abandoned?: AbandonedRun | undefined;
   /** The last requests for earlier times, oldest first. Those that have ended stay, so that no old copy repeats them. */
   readonly requests?: readonly RequestedRun[] | undefined;
   /** The last retries of ranges, oldest first. Those that have ended stay, so that no old copy opens them again. */
@@ -204,27 +192,6 @@ export function runOf(record: JobRecord, entry: TimeEntry): TimeEntry {
 /** A loop with an interval has no common times either. */
 export function hasCommonTimes({ label }: JobRecord, { isInterval }: RecordedSchedule): boolean {
   return JOB_KINDS[label.kind].hasCommonTimes && !isInterval;
-}
-
-export function isDoneOrResolved(record: JobRecord, { state, time }: TimeEntry): boolean {
-  return state === 'done' || isClosed(record, time);
-}
-
-/**
- * Whether a run on request has completed this time, an operator has resolved it, or the ledger has closed it. The last
- * decision comes before the ledger, so that a run that was resolved by mistake can still be retried.
- */
-export function isClosed({ requests, decision, ledger, forgottenAt }: JobRecord, time: number): boolean {
-  if (requests?.some((request) => request.time === time && request.state === 'done')) return true;
-  if (decision?.time === time) return decision.kind === 'resolved';
-  // The removal of a job closes all earlier times, but a run that ends after it registers the job again.
-  return time > forgottenAt && ledger !== undefined && ledger.closed.some((span) => contains(span, spanAt(time)));
-}
-
-/** Whether the time is closed, or an operator has asked for a run, which has its own report. */
-export function isHandled(record: JobRecord, time: number): boolean {
-  const { decision, requests = [] } = record;
-  return isClosed(record, time) || decision?.time === time || requests.some((request) => request.time === time);
 }
 
 export function isPaused({ pause }: JobRecord): boolean {

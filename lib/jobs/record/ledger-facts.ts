@@ -1,14 +1,15 @@
+import { JOB_KINDS } from '../job-kind.js';
 import {
   currentScheduleOf,
   findCurrentSchedule,
-  isDoneOrResolved,
   isInPause,
   runOf,
   scheduleIdOf,
   type JobRecord,
 } from './job-record.js';
 import { mergeLedgers, type Ledger, type OpenSpan } from './ledger.js';
-import { overlaps, spanAt } from './span.js';
+import { isClosed, isDoneOrResolved } from './past-runs.js';
+import { contains, overlaps, spanAt } from './span.js';
 import { isOfDowntime, isWaiting, type TimeEntry } from './time-entry.js';
 
 /** Returns the span for the time of an entry that is not completed. */
@@ -36,7 +37,7 @@ export function toLedger(record: JobRecord, copies: readonly Ledger[], keptFrom:
   const dropped = leaving.flatMap((entry) => toDroppedSpans(record, entry, keptFrom)).filter((span) => !isKnown(span));
   if (copies.length === 0 && dropped.length === 0) return undefined;
   const open = [...copies.flatMap((copy) => copy.open), ...dropped];
-  const ended = [{ first: 0, last: record.forgottenAt }, ...findClosedTimes(record).map(spanAt)];
+  const ended = [{ first: 0, last: record.forgottenAt }, ...findClosedTimes(record, open).map(spanAt)];
   const closed = ended.filter((each) => open.some((span) => overlaps(span, each)));
   return mergeLedgers([...copies, { open: dropped, closed }], record.settledBefore);
 }
@@ -57,14 +58,14 @@ function toDroppedSpans(record: JobRecord, entry: TimeEntry, keptFrom: number): 
   return isRestDropped ? [...own, { ...toOpenSpan(next), first: entry.time + 1, last, count: undefined }] : own;
 }
 
-/** Returns the times that are completed or resolved. Releases without a ledger record these facts too. */
-function findClosedTimes({ times, requests = [], decision, abandoned }: JobRecord): number[] {
-  const isDone = (time: number): boolean => times.every((entry) => entry.time !== time || entry.state === 'done');
-  const facts = [
-    ...times.filter(({ type, time }) => type !== 'call' && isDone(time)),
-    ...requests.filter(({ state }) => state === 'done' || state === 'resolved'),
-    ...(decision?.kind === 'resolved' ? [decision] : []),
-    ...(abandoned?.isResolved ? [abandoned] : []),
-  ];
-  return facts.map(({ time }) => time);
+/** Returns the given-up times that are closed by now. Each completion or decision passes a merge as a single time. */
+function findClosedTimes(record: JobRecord, open: readonly OpenSpan[]): number[] {
+  const { label, times, requests = [], decision, outcomes: { spans = [], severalKeysUntil = 0 } = {} } = record;
+  const findOpen = (time: number): OpenSpan | undefined => open.find((span) => contains(span, spanAt(time)));
+  // Without its entries, the completion of a time can be that of another call or key than the one that was given up.
+  const isOfWholeRun = (time: number): boolean =>
+    !JOB_KINDS[label.kind].isLoop && (time > severalKeysUntil || findOpen(time)?.result === 'missed');
+  const recent = [...times, ...requests, ...(decision ? [decision] : [])].map(({ time }) => time);
+  const stored = spans.filter(({ first, last }) => first === last && isOfWholeRun(first)).map(({ first }) => first);
+  return [...new Set([...recent, ...stored])].filter((time) => findOpen(time) && isClosed(record, time));
 }

@@ -1,9 +1,9 @@
 import type { JobSchedule } from '../job.js';
 import { countTimes, type TimeAfter } from '../schedule/scheduled-times.js';
-import { withResolvedRun } from './abandoned-run.js';
 import { pausedSpansOf, scheduleIdOf, type JobRecord } from './job-record.js';
 import type { Ledger, OpenSpan } from './ledger.js';
-import { contains, spanAt, subtract, within, type Span } from './span.js';
+import { givenUpSpansOf } from './past-runs.js';
+import { subtract, within, type Span } from './span.js';
 import { merge } from './record-merge.js';
 import { findTimeAfter } from './schedule-states.js';
 
@@ -35,21 +35,16 @@ export function opened(
 
 /** An operator has resolved all runs of this span. */
 export function spanResolved(record: JobRecord, span: Span, now: number): JobRecord {
-  const next = withSpans(record, { closed: [span] }, now);
-  return record.abandoned && contains(span, spanAt(record.abandoned.time)) ? withResolvedRun(next, now) : next;
+  return withSpans(record, { closed: [span] }, now);
 }
 
 /** Closes the times of pauses, counts the spans that were cut, and keeps the ledger small. All need the schedule. */
 export function withTidyLedger(record: JobRecord, own: JobSchedule, now: number): JobRecord {
   const due = withSpans(record, { closed: findPausedTimes(record, own) }, now);
-  const counted = openSpansOf(due).reduce((each, span) => withCount(each, span, own, now), due);
+  const counted = givenUpSpansOf(due).reduce((each, span) => withCount(each, span, own, now), due);
   const joined = withSpans(counted, { open: findStreaks(counted, own).filter(isWorthJoining).map(join) }, now);
-  const oldest = openSpansOf(joined).slice(0, 1 - MOST_OPEN_SPANS);
+  const oldest = givenUpSpansOf(joined).slice(0, 1 - MOST_OPEN_SPANS);
   return oldest.length > 1 ? withSpans(joined, { open: [{ ...join(oldest), isSummary: true }] }, now) : joined;
-}
-
-function openSpansOf({ ledger }: JobRecord): readonly OpenSpan[] {
-  return ledger?.open ?? [];
 }
 
 function withSpans(record: JobRecord, { open = [], closed = [] }: Partial<Ledger>, now: number): JobRecord {
@@ -58,7 +53,7 @@ function withSpans(record: JobRecord, { open = [], closed = [] }: Partial<Ledger
 
 /** An instance that is cut off from the store gives up the times of a pause that it does not know yet. */
 function findPausedTimes(record: JobRecord, own: JobSchedule): Span[] {
-  const missed = openSpansOf(record).filter(({ result, isSummary }) => result === 'missed' && !isSummary);
+  const missed = givenUpSpansOf(record).filter(({ result, isSummary }) => result === 'missed' && !isSummary);
   return missed.flatMap((span) =>
     within(pausedSpansOf(record), span).filter(({ first, last }) => {
       const timeAfter = findTimeAfter(record, own, span.schedule);
@@ -87,7 +82,7 @@ function findStreaks(record: JobRecord, own: JobSchedule): OpenSpan[][] {
   const latest = record.times.findLast(
     ({ executions, schedule }) => executions > 0 || schedule === scheduleIdOf(own),
   )?.time;
-  const spans = openSpansOf(record).filter(({ last, count, isSummary }) => last !== latest && count && !isSummary);
+  const spans = givenUpSpansOf(record).filter(({ last, count, isSummary }) => last !== latest && count && !isSummary);
   const streaks: OpenSpan[][] = [];
   for (const [index, span] of spans.entries()) {
     const previous = spans[index - 1];

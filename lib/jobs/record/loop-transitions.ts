@@ -1,7 +1,7 @@
 import { RUN_LEASE_MS } from '../job-kind.js';
 import { findTime, type JobRecord } from './job-record.js';
 import { ended, handedOver, newEntry, started, withEntry } from './job-transitions.js';
-import { outcomeOf } from './outcome-facts.js';
+import { outcomeOf } from './past-runs.js';
 import type { ScheduledJob } from './registration.js';
 import { FURTHER_CALLS, merge } from './record-merge.js';
 import { measured } from './run-durations.js';

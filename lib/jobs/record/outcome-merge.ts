@@ -2,17 +2,24 @@ import { subtract } from './span.js';
 import type { Scopes } from './outcome-scopes.js';
 import { isNotDone, MOST_OUTCOME_SPANS, OUTCOMES, type Outcomes, type OutcomeSpan } from './outcomes.js';
 
+/** Returns the facts of all copies. Unlike those of a merge, its spans can overlap. */
+export function concatOutcomes(copies: readonly Outcomes[]): Outcomes {
+  return {
+    keptFrom: Math.max(0, ...copies.map(({ keptFrom }) => keptFrom)),
+    spans: copies.flatMap(({ spans }) => spans),
+    severalKeysUntil: Math.max(0, ...copies.map((copy) => copy.severalKeysUntil ?? 0)) || undefined,
+  };
+}
+
 /** Returns undefined if the copies know nothing. */
 export function mergeOutcomes(copies: readonly Outcomes[], forgottenAt: number, scopes: Scopes): Outcomes | undefined {
-  const limit = Math.max(0, ...copies.map(({ keptFrom }) => keptFrom));
-  const dropped = { first: -Infinity, last: Math.max(limit, forgottenAt) - 1 };
-  const remaining = copies.flatMap((copy) => copy.spans).flatMap((span) => subtract(span, [dropped]));
+  const all = concatOutcomes(copies);
+  const dropped = { first: -Infinity, last: Math.max(all.keptFrom, forgottenAt) - 1 };
+  const remaining = all.spans.flatMap((span) => subtract(span, [dropped]));
   const spans = overlay(remaining, scopes);
   if (spans.length === 0) return undefined;
   const kept = spans.slice(-MOST_OUTCOME_SPANS);
-  const keptFrom = kept.length < spans.length ? kept[0]!.first : limit;
-  const severalKeysUntil = Math.max(0, ...copies.map((copy) => copy.severalKeysUntil ?? 0)) || undefined;
-  return { keptFrom, spans: kept, severalKeysUntil };
+  return { ...all, keptFrom: kept.length < spans.length ? kept[0]!.first : all.keptFrom, spans: kept };
 }
 
 /** Gives each moment the outcome that counts, and joins the neighbors that have the same one. */

@@ -1,8 +1,8 @@
 import type { Span } from './span.js';
 
 /*
- * The outcomes say what has become of each scheduled time of a job, also after its entry has left the record. Reports and
- * `--if-incomplete` read them. They decide neither what `catchUp` starts, nor what the health check says.
+ * The outcomes say what has become of each scheduled time of a job, also after its entry has left the record. They are read
+ * through `outcomeOf`.
  *
  * An instance moves `nextAt` past a scheduled time only together with an outcome or an entry for that time. So if a past
  * time has neither, its result is unknown: the job was off, or the time is older than the outcomes.

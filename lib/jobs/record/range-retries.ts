@@ -13,8 +13,8 @@ import {
 } from './job-record.js';
 import type { Execution } from './job-transitions.js';
 import { contains, spanAt, subtract, within, type Span } from './span.js';
-import { findNotDoneSpans, findOutcomes } from './outcome-facts.js';
 import { isNotDone, type OutcomeSpan } from './outcomes.js';
+import { findNotDoneSpans, findOutcomes } from './past-runs.js';
 import { merge } from './record-merge.js';
 import { findDisplacedRequest, findRequest, findRequests, requested, requestStarted } from './requested-runs.js';
 import type { TimeEntry } from './time-entry.js';

@@ -11,8 +11,6 @@ import {
   CLOCK_TOLERANCE_MS,
   findCurrentSchedule,
   findTime,
-  isDoneOrResolved,
-  isHandled,
   MOST_REQUESTS,
   MOST_SCHEDULES,
   MOST_RANGE_RETRIES,
@@ -25,10 +23,12 @@ import {
 } from './job-record.js';
 import { toLedger } from './ledger-facts.js';
 import type { Ledger } from './ledger.js';
-import { contains, spanAt, type Span } from './span.js';
+import { spanAt, type Span } from './span.js';
 import { mayBeOfOtherKey, toOutcomes, toSpansOfDroppedEntries } from './outcome-facts.js';
+import { concatOutcomes } from './outcome-merge.js';
 import { Scopes } from './outcome-scopes.js';
 import type { Outcomes, OutcomeSpan } from './outcomes.js';
+import { isDoneOrResolved, isHandled } from './past-runs.js';
 import { firstKeyOf, isFinalFailure, isWaiting, orderOf, RUN_STATES, type TimeEntry } from './time-entry.js';
 
 const MOST_PAST_TIMES = 5;
@@ -50,7 +50,7 @@ interface Copies {
 }
 
 interface MergedFacts {
-  /** Its `ledger` and `outcomes` are not merged yet. */
+  /** It has no `ledger` and no `outcomes` yet. */
   readonly merged: JobRecord;
   readonly gaps: readonly Gap[];
 }
@@ -59,10 +59,15 @@ interface MergedFacts {
 export function merge(record: JobRecord, parts: readonly RecordPart[], now: number): JobRecord {
   const copies = toCopies([record, ...parts]);
   const facts = mergeFacts(record, copies, now);
-  const lateCompletions = findLateCompletions(copies, facts.merged.settledBefore);
-  const ledgers = ledgersWithGaps(copies.ledgers, facts, lateCompletions);
-  const outcomes = outcomesWithGaps(copies.outcomes, facts, lateCompletions);
-  return compact(facts.merged, ledgers, outcomes, now);
+  const missed = facts.gaps.flatMap((gap) => toMissedSpans(facts.merged, gap));
+  const ledgers = missed.length > 0 ? [...copies.ledgers, { open: missed, closed: [] }] : copies.ledgers;
+  const outcomes = outcomesWithGaps(copies.outcomes, facts, findLateCompletions(copies, facts.merged.settledBefore));
+  // `compact` merges the ledgers and the outcomes last, but must know before that which times are closed.
+  const unmerged = {
+    ledger: { open: [], closed: ledgers.flatMap(({ closed }) => closed) },
+    outcomes: concatOutcomes(outcomes),
+  };
+  return compact({ ...facts.merged, ...unmerged }, ledgers, outcomes, now);
 }
 
 function toCopies(all: readonly RecordPart[]): Copies {
@@ -74,12 +79,12 @@ function toCopies(all: readonly RecordPart[]): Copies {
   };
 }
 
-function mergeFacts(record: JobRecord, { all, times, ledgers, outcomes }: Copies, now: number): MergedFacts {
+function mergeFacts(record: JobRecord, { all, times, outcomes }: Copies, now: number): MergedFacts {
   const present = (at = 0): number => (at > now + CLOCK_TOLERANCE_MS ? 0 : at);
   const latestTime = (field: 'forgottenAt' | 'settledBefore'): number =>
     Math.max(...all.map((part) => present(part[field])));
   const [forgottenAt, settledBefore] = [latestTime('forgottenAt'), latestTime('settledBefore')];
-  const latestFact = <Name extends 'success' | 'durations' | 'decision' | 'pause' | 'abandoned' | 'obstacle'>(
+  const latestFact = <Name extends 'success' | 'durations' | 'decision' | 'pause' | 'obstacle'>(
     name: Name,
   ): JobRecord[Name] => {
     const facts = all.flatMap((part) => part[name] ?? []).filter(({ at }) => present(at) >= Math.max(forgottenAt, 1));
@@ -122,7 +127,6 @@ function mergeFacts(record: JobRecord, { all, times, ledgers, outcomes }: Copies
     durations: latestFact('durations'),
     decision: latestFact('decision'),
     pause: latestFact('pause'),
-    abandoned: latestFact('abandoned'),
     requests: mergeRequests(
       requests.filter(({ requestedAt }) => requestedAt >= forgottenAt),
       times,
@@ -133,9 +137,6 @@ function mergeFacts(record: JobRecord, { all, times, ledgers, outcomes }: Copies
       all.flatMap((part) => part.rangeRetries ?? []).filter(({ requestedAt }) => requestedAt >= forgottenAt),
     ),
     obstacle: latestFact('obstacle'),
-    outcomes: record.outcomes,
-    // `compact` merges the ledgers last, but must know before that which entries are resolved.
-    ledger: { open: [], closed: ledgers.flatMap(({ closed }) => closed) },
   };
   return { merged, gaps };
 }
@@ -146,19 +147,6 @@ function findLateCompletions({ times, outcomes }: Copies, settledBefore: number)
     .filter(({ type, state, time }) => type === 'method' && state === 'done' && time < settledBefore)
     .filter(({ time }) => !mayBeOfOtherKey(outcomes, time))
     .map(({ time }) => spanAt(time));
-}
-
-/** Opens the times that were missed between two registrations, and closes the open ones that were completed late. */
-function ledgersWithGaps(
-  ledgers: readonly Ledger[],
-  { merged, gaps }: MergedFacts,
-  lateCompletions: readonly Span[],
-): readonly Ledger[] {
-  const missed = gaps.flatMap((gap) => toMissedSpans(merged, gap));
-  const closed = lateCompletions.filter((done) =>
-    ledgers.some(({ open }) => open.some((span) => contains(span, done))),
-  );
-  return missed.length + closed.length > 0 ? [...ledgers, { open: missed, closed }] : ledgers;
 }
 
 /** Adds the late completions and the gaps first, because the times of an unseen schedule depend on them. */

@@ -9,7 +9,6 @@ import {
   findCurrentSchedule,
   findSuspensions,
   hasCommonTimes,
-  isHandled,
   isInPause,
   isPaused,
   isSameSchedule,
@@ -23,6 +22,7 @@ import {
   type ScheduleName,
 } from './job-record.js';
 import { toPassedSpans } from './outcome-transitions.js';
+import { isHandled } from './past-runs.js';
 import { merge } from './record-merge.js';
 import { findOffSchedules, findPredecessor, findSchedule, findTimeAfter, seemsNew } from './schedule-states.js';
 import { hasMissedTime, situationOf } from './takeover.js';

@@ -1,5 +1,6 @@
 import { JOB_KINDS } from '../job-kind.js';
-import { CLOCK_TOLERANCE_MS, currentScheduleOf, isDoneOrResolved, isInPause, type JobRecord } from './job-record.js';
+import { CLOCK_TOLERANCE_MS, currentScheduleOf, isInPause, type JobRecord } from './job-record.js';
+import { givenUpSpansOf, isDoneOrResolved } from './past-runs.js';
 
 /**
  * Whether this is the former record of a loop whose cron job was renamed, and has nothing left to report. The times after
@@ -15,7 +16,7 @@ export function isSuperseded(record: JobRecord, all: readonly JobRecord[]): bool
 
 /** With `times: 'all'`, no run of the successor covers an earlier one. */
 function hasOpenRunBefore(record: JobRecord, nextAt: number): boolean {
-  if (record.ledger?.open.some(({ first }) => first < nextAt)) return true;
+  if (givenUpSpansOf(record).some(({ first }) => first < nextAt)) return true;
   const earlier = record.times.filter(({ time }) => time < nextAt && !isInPause(record, time));
   return currentScheduleOf(record).catchesUpAll === true && earlier.some((entry) => !isDoneOrResolved(record, entry));
 }

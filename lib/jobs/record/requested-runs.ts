@@ -1,4 +1,3 @@
-import { withResolvedRun } from './abandoned-run.js';
 import { MOST_REQUESTS, nextStamp, type JobRecord, type RequestedRun } from './job-record.js';
 import type { Execution } from './job-transitions.js';
 import { merge } from './record-merge.js';
@@ -33,9 +32,7 @@ export function requestEnded(
 ): JobRecord {
   // A range retry that was requested during this run must see its failure as new.
   const at = state === 'failed' || state === 'lost' ? Math.max(request.at, now) : request.at;
-  const next = withRequest(record, { ...request, state, at, key: undefined, holder: undefined }, now);
-  const isDoneOrResolved = state === 'done' || state === 'resolved';
-  return isDoneOrResolved && record.abandoned?.time === request.time ? withResolvedRun(next, now) : next;
+  return withRequest(record, { ...request, state, at, key: undefined, holder: undefined }, now);
 }
 
 export function findRequest({ requests }: JobRecord, time: number): RequestedRun | undefined {

@@ -1,7 +1,6 @@
 import { findRequestedRun, spanOf, type IncompleteRun } from '../planning/incomplete-run.js';
 import { currentScheduleOf, findCurrentSchedule, findTime, type JobRecord } from '../record/job-record.js';
 import { contains, overlaps, subtract, type Span } from '../record/span.js';
-import { outcomeOf } from '../record/outcome-facts.js';
 import type { NotDoneSpan } from '../record/outcomes.js';
 import { findRequest } from '../record/requested-runs.js';
 import { findDelayedSpans, findRangeRetriesUnderWay, hasRetryableRuns } from '../record/range-retries.js';
@@ -82,7 +81,7 @@ export function findProblems(finding: Finding): Problem[] {
 function findEarlierRuns({ earlier, record }: Finding): EarlierRun[] {
   return earlier
     .filter((run) => !startsOnRequest(record, run) && !isDelayedByRangeRetry(record, run))
-    .filter((run) => run.retry === 'requested' || !(isInGivenUpRange(record, run) || isResolved(record, run)))
+    .filter((run) => run.retry === 'requested' || !isInGivenUpRange(record, run))
     .map((run) => ({ kind: 'earlier run', identity: Number(run.scheduledAt), run }));
 }
 
@@ -164,12 +163,6 @@ function isWithoutRun({ attempts, range }: IncompleteRun): boolean {
 function isInGivenUpRange(record: JobRecord, { scheduledAt, attempts }: IncompleteRun): boolean {
   const hasBacklog = findTime(record, Number(scheduledAt))?.backlog !== undefined;
   return findCurrentSchedule(record)?.catchesUpAll === true && hasBacklog && attempts === 0;
-}
-
-/** The record has room for one decision, so only the outcome may show that an entry is resolved. */
-function isResolved(record: JobRecord, { scheduledAt }: IncompleteRun): boolean {
-  const time = Number(scheduledAt);
-  return record.decision?.time !== time && outcomeOf(record, time) === 'resolved';
 }
 
 /** Such a run is reported if its request fails. The report of a time without a run also names the times after it. */

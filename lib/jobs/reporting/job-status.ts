@@ -6,7 +6,6 @@ import { findRestartingRun } from '../planning/restarting-run.js';
 import {
   currentScheduleOf,
   findCurrentSchedule,
-  isDoneOrResolved,
   isInPause,
   isPaused,
   isSuspended,
@@ -15,9 +14,8 @@ import {
   type JobRecord,
   type RecordedSchedule,
 } from '../record/job-record.js';
+import { findOutcomes, isClosed, outcomeOf } from '../record/past-runs.js';
 import { overlaps, subtract } from '../record/span.js';
-import { findOutcomes } from '../record/outcome-facts.js';
-import { findRequest } from '../record/requested-runs.js';
 import { findObstacleOfRangeRetry, findRangeRetriesUnderWay } from '../record/range-retries.js';
 import { findRunningSince, longestDurationOf } from '../record/run-durations.js';
 import { runsOf, type JobEvents, type RunEvent, type StoredEvent } from '../storage/job-events.js';
@@ -154,8 +152,8 @@ export function toStatus(name: string, { record, events, now }: JobState): JobSt
     first: new Date(first),
     last: new Date(last),
   }));
-  const isCompleted = latest !== undefined && [latest.state, findRequest(record, latest.time)?.state].includes('done');
-  const isResolved = latest !== undefined && !isCompleted && isDoneOrResolved(record, latest);
+  const isResolved =
+    latest !== undefined && isClosed(record, latest.time) && outcomeOf(record, latest.time) === 'resolved';
   // The decision ends at the next time. An interval records no missed times that would end it otherwise.
   const hasCurrentDecision = isResolved && now < (nextAt ?? 0) + START_GRACE_MS;
   const lacksRun = latest?.executions === 0 && latest.state !== 'running';

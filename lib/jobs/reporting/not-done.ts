@@ -1,6 +1,6 @@
 import type { JobRecord } from '../record/job-record.js';
-import { findNotDoneSpans } from '../record/outcome-facts.js';
 import type { NotDoneSpan } from '../record/outcomes.js';
+import { findNotDoneSpans } from '../record/past-runs.js';
 
 /** Successive scheduled times of a `@Cron` method that are neither completed nor resolved, and have the same result. */
 export interface NotDoneRange {

@@ -1,5 +1,6 @@
 import { findStartableSpans } from '../planning/waiting-runs.js';
-import { currentScheduleOf, isDoneOrResolved, type JobRecord } from '../record/job-record.js';
+import { currentScheduleOf, type JobRecord } from '../record/job-record.js';
+import { isDoneOrResolved } from '../record/past-runs.js';
 import { findRangeRetriesUnderWay, hasRetryableRuns } from '../record/range-retries.js';
 import { findRequests } from '../record/requested-runs.js';
 import { contains, spanAt, type Span } from '../record/span.js';

@@ -1,6 +1,6 @@
 import { spanOf, type IncompleteRun } from '../planning/incomplete-run.js';
 import { findTime } from '../record/job-record.js';
-import { hasUnknownTimes, outcomeOf } from '../record/outcome-facts.js';
+import { hasUnknownTimes, outcomeOf } from '../record/past-runs.js';
 import { findRangeRetriesUnderWay, findRemainingSpans, hasRetryableRuns } from '../record/range-retries.js';
 import { contains, within } from '../record/span.js';
 import { hasNextRun, type ReportedJob } from './job-attention.js';

@@ -3,9 +3,9 @@ import type { JobSchedule } from '../job.js';
 import { findLeftEntries, findRetry, latestEntry } from '../planning/incomplete-run.js';
 import { currentScheduleOf, findCurrentSchedule, scheduleIdOf, type JobRecord } from '../record/job-record.js';
 import { spanAt, subtract, type Span } from '../record/span.js';
-import { findOutcomes } from '../record/outcome-facts.js';
 import { toCountedSpan } from '../record/outcome-transitions.js';
 import { isNotDone, type NotDoneSpan, type OutcomeSpan } from '../record/outcomes.js';
+import { findOutcomes, givenUpSpansOf } from '../record/past-runs.js';
 import { findDelayedSpans, findRangeRetriesUnderWay } from '../record/range-retries.js';
 
 /* Which of the times that are not done still need a warning. */
@@ -92,7 +92,7 @@ function findTimesWithOwnReport({ record, own, settledBefore, now }: CheckedJob,
   );
   const requested = (record.requests ?? []).filter(({ state }) => state === 'waiting' || state === 'running');
   // Only the warning about a range says that the schedule has changed.
-  const givenUp = span.schedule === scheduleIdOf(own) ? (record.ledger?.open ?? []) : [];
+  const givenUp = span.schedule === scheduleIdOf(own) ? givenUpSpansOf(record) : [];
   const delayed = span.outcome === 'missed' ? findDelayedSpans(record) : [];
   const retried = findRangeRetriesUnderWay(record).filter(
     ({ schedule }) => schedule === span.schedule && span.outcome !== 'unknown',

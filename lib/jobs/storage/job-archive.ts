@@ -1,6 +1,7 @@
 import { MAX_LOG_ENTRIES, type ArchiveQuery, type SharedLogs } from '../../stores/support/shared-logs.js';
 import { JOB_KINDS } from '../job-kind.js';
 import { CLOCK_TOLERANCE_MS, findCurrentSchedule, type JobRecord } from '../record/job-record.js';
+import { givenUpSpansOf } from '../record/past-runs.js';
 import { EVENT_TYPES, parseEvent, type JobEventType, type JobEvents, type StoredEvent } from './job-events.js';
 
 /*
@@ -54,12 +55,11 @@ export function toArchiveEntry({ type: _, ...event }: StoredEvent): string {
 
 /** Returns how much an instance needs of the history of a job for its own reports. Undefined if it needs none. */
 export function findNeededScope(record: JobRecord, isOwn: boolean, now: number): HistoryScope | undefined {
-  const { label, times, requests = [], abandoned, ledger } = record;
+  const { label, times, requests = [] } = record;
   const isLate = now > (findCurrentSchedule(record)?.nextAt ?? Infinity);
   const hasOpenRun =
     [...times, ...requests].some(({ state }) => state !== 'done' && state !== 'resolved') ||
-    (ledger !== undefined && ledger.open.length > 0) ||
-    (abandoned !== undefined && !abandoned.isResolved);
+    givenUpSpansOf(record).length > 0;
   if (!isLate && !hasOpenRun) return isOwn ? 'schedule' : undefined;
   // The report about a crashed run names its process, also if a later run has started since.
   const lastStart = times.findLast(({ executions }) => executions > 0)?.time ?? 0;

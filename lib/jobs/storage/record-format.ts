@@ -3,7 +3,6 @@ import { isJobKind, type JobKind } from '../job-kind.js';
 import {
   OBSTACLE_REASONS,
   REQUEST_STATES,
-  type AbandonedRun,
   type Decision,
   type JobRecord,
   type Obstacle,
@@ -20,6 +19,7 @@ import { OUTCOMES, type Outcomes, type OutcomeSpan } from '../record/outcomes.js
 import { MISS_CAUSES, RUN_STATES } from '../record/time-entry.js';
 import { isTime, LONGEST_ENTRY } from './job-events.js';
 import { fromStoredEntry, toStoredEntry, type StoredEntry } from './stored-entry.js';
+import { importAbandonedRun, type AbandonedRun } from './old-formats/abandoned-run.js';
 
 /*
  * A record is stored in the log `<record id> record`. An entry is a JSON array of items, and
@@ -88,6 +88,7 @@ const ITEMS = {
     earlierSince: optional(isTime),
     earlierUntil: optional(isTime),
   } satisfies Fields<Pause>,
+  // Only releases without a ledger need this item, so it is read but not written.
   abandoned: {
     at: isTime,
     time: isTime,
@@ -198,7 +199,7 @@ export function ifShort(text: string | undefined): string | undefined {
 
 /** The times and outcomes come before the schedules: if only the first entries are written, `nextAt` must not pass over them. */
 export function encodeRecord(record: JobRecord): string[] {
-  const { label, times, decision, pause, abandoned, requests = [], obstacle, success, durations, schedules } = record;
+  const { label, times, decision, pause, requests = [], obstacle, success, durations, schedules } = record;
   const { keptFrom = 0, spans = [], severalKeysUntil } = record.outcomes ?? {};
   const items = [
     encodeItem('job', { ...label, key: ifShort(label.key) } satisfies JobLabel),
@@ -211,7 +212,6 @@ export function encodeRecord(record: JobRecord): string[] {
     ...(keptFrom > 0 || severalKeysUntil ? [encodeItem('kept', { keptFrom, severalKeysUntil })] : []),
     ...(decision ? [encodeItem('decision', decision)] : []),
     ...(pause ? [encodeItem('pause', pause)] : []),
-    ...(abandoned ? [encodeItem('abandoned', abandoned)] : []),
     ...requests.map((request) => encodeItem('request', { ...request, key: ifShort(request.key) })),
     ...(obstacle ? [encodeItem('obstacle', obstacle)] : []),
     ...(success ? [encodeItem('success', success)] : []),
@@ -255,7 +255,9 @@ export function decodeRecord(entries: readonly string[]): RecordPart[] {
     .flatMap(parseArray)
     .flatMap((item) => (Array.isArray(item) && decodeItem(item)) || []);
   const label = items.find(({ type }) => type === 'job')?.fields as JobLabel | undefined;
-  return items.map(({ type, fields }) => toPart(type, fields, label?.kind ?? 'cron'));
+  const parts = items.map(({ type, fields }) => toPart(type, fields, label?.kind ?? 'cron'));
+  const abandoned = items.flatMap(({ type, fields }) => (type === 'abandoned' ? (fields as AbandonedRun) : []));
+  return [...parts, ...importAbandonedRun(abandoned, parts)];
 }
 
 function decodeItem(item: readonly unknown[]): { type: ItemType; fields: object } | undefined {
@@ -292,10 +294,11 @@ function toPart(type: ItemType, fields: object, kind: JobKind): RecordPart {
     case 'obstacle':
     case 'decision':
     case 'pause':
-    case 'abandoned':
     case 'success':
     case 'durations':
       return { [type]: fields };
+    case 'abandoned':
+      return {};
     case 'limits':
       return fields;
   }

@@ -3,7 +3,7 @@ import { quote } from '../../../common/redact.js';
 import { MAX_LOG_ENTRIES } from '../../../stores/support/shared-logs.js';
 import { beginsAfterClosedRun, spanOf, type IncompleteRun } from '../../planning/incomplete-run.js';
 import { currentScheduleOf } from '../../record/job-record.js';
-import { hasUnknownTimes } from '../../record/outcome-facts.js';
+import { hasUnknownTimes } from '../../record/past-runs.js';
 import type { ReportedJob } from '../job-attention.js';
 import { findOpenCalls } from '../open-calls.js';
 import { findRun, isLoopInterrupted } from '../run-situation.js';

@@ -1,5 +1,5 @@
 import { formatTime } from '../../../common/errors.js';
-import { hasUnknownTimes } from '../../record/outcome-facts.js';
+import { hasUnknownTimes } from '../../record/past-runs.js';
 import { hasRetryableRuns } from '../../record/range-retries.js';
 import { contains, spanAt, type Span } from '../../record/span.js';
 import type { WatchedJob } from '../job-attention.js';

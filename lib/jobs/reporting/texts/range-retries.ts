@@ -8,7 +8,7 @@ import {
   type JobRecord,
   type RangeRetry,
 } from '../../record/job-record.js';
-import { findNotDoneSpans, findOutcomes } from '../../record/outcome-facts.js';
+import { findNotDoneSpans, findOutcomes } from '../../record/past-runs.js';
 import { findFailedRun, findRangeRetriesUnderWay, findRemainingSpans } from '../../record/range-retries.js';
 import { overlaps, spanAt, within, type Span } from '../../record/span.js';
 import type { WatchedJob } from '../job-attention.js';

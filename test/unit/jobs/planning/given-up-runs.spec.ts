@@ -5,7 +5,6 @@ import { findWaitingSpans } from '../../../../lib/jobs/planning/waiting-runs.js'
 import { scheduleIdOf, type JobRecord, type RequestedRun } from '../../../../lib/jobs/record/job-record.js';
 import { decided, nextExecution, settled } from '../../../../lib/jobs/record/job-transitions.js';
 import { observed } from '../../../../lib/jobs/record/registration.js';
-import { spanResolved } from '../../../../lib/jobs/record/ledger-transitions.js';
 import { contains, spanAt, type Span } from '../../../../lib/jobs/record/span.js';
 import { merge } from '../../../../lib/jobs/record/record-merge.js';
 import type { TimeEntry } from '../../../../lib/jobs/record/time-entry.js';
@@ -35,7 +34,6 @@ const decision = (kind: 'retry' | 'resolved', count: number) => ({ kind, time: d
 const request = (state: RequestedRun['state']) => ({
   requests: [{ time: day(-3), state, requestedAt: T, at: T, token: 0 }],
 });
-const ABANDONED = { at: day(-3), time: day(-3), state: 'failed', executions: 1 } as const;
 
 describe("With `times: 'all'`, an owed time waits for `catchUp` or is given up", () => {
   const leftOut = [onDay(-3, 'failed'), onDay(0, 'missed', LEFT_OUT)];
@@ -199,28 +197,22 @@ describe('A run that was given up', () => {
     expect(findGivenUpRuns(job, NOW)).toMatchObject([{ range: { last: new Date(day(-1)) } }]);
   });
 
+  const stored = (outcome: 'done', severalKeysUntil?: number) => ({
+    outcomes: { keptFrom: 0, spans: [{ first: day(-3), last: day(-3), outcome }], severalKeysUntil },
+  });
+
   it.each<[string, Partial<JobRecord>, boolean]>([
     ['its run is done', { times: [onDay(-3, 'done'), onDay(0, 'failed')] }, true],
     ['its request is done', request('done'), true],
     ['its request has failed', request('failed'), false],
     ['its request is resolved', request('resolved'), true],
     ['a decision resolves it', { decision: decision('resolved', -3) }, true],
-    ['a release without a ledger resolves it', { abandoned: { ...ABANDONED, isResolved: true } }, true],
+    ['only the history has shown its completion', stored('done'), true],
+    ['that completion can be of another key', stored('done', day(-3)), false],
     ['only a call is done', { times: [onDay(-3, 'done', { isCall: true, key: 'a' })] }, false],
   ])('is closed only when it is completed or resolved: %s', (_, changes, isClosed) => {
     const job = merge(jobWith([], { ledger }), [changes], NOW);
     expect(daysIn(job.ledger?.open)).toEqual(isClosed ? [-1] : [-3, -1]);
-  });
-
-  it('is resolved for releases without a ledger only by its own span', () => {
-    const job = jobWith([], { ledger, abandoned: ABANDONED });
-    const isResolved = (span: Span) => spanResolved(job, span, NOW).abandoned!.isResolved;
-    expect(ledger.open.map(isResolved)).toEqual([true, undefined]);
-  });
-
-  it('is reported once after a change of the schedule, although it is also kept for those releases', () => {
-    const job = jobWith([], { ledger, abandoned: ABANDONED, schedules: [{ ...ALL, zone: 'East' }] });
-    expect(reportedDays(withGivenUpRuns(job, undefined, NOW))).toEqual([-3, -1]);
   });
 
   it('offers no retry for a summary of runs, because it includes completed ones', () => {

@@ -1,9 +1,5 @@
 import { describe, expect, it, jest } from '@jest/globals';
-import type { JobSchedule } from '../../../../lib/jobs/job.js';
-import { findGivenUpRuns, withGivenUpRuns } from '../../../../lib/jobs/planning/given-up-runs.js';
-import type { IncompleteRun } from '../../../../lib/jobs/planning/incomplete-run.js';
 import { hasEarlierWork, mayStart, planJob } from '../../../../lib/jobs/planning/job-planner.js';
-import { withAbandonedRun, withResolvedRun } from '../../../../lib/jobs/record/abandoned-run.js';
 import { advanceBacklog, findBacklogStart } from '../../../../lib/jobs/record/job-backlog.js';
 import { scheduleIdOf, type JobRecord } from '../../../../lib/jobs/record/job-record.js';
 import { newEntry, nextExecution, started } from '../../../../lib/jobs/record/job-transitions.js';
@@ -11,7 +7,7 @@ import { reached } from '../../../../lib/jobs/record/registration.js';
 import { merge } from '../../../../lib/jobs/record/record-merge.js';
 import type { TimeEntry } from '../../../../lib/jobs/record/time-entry.js';
 import type { StoredEntry } from '../../../../lib/jobs/storage/stored-entry.js';
-import { DAILY, DAY, EAST, entry, every, HOUR, JOB, MINUTE, record, schedule, T } from '../record-fixtures.js';
+import { DAILY, DAY, EAST, entry, HOUR, JOB, MINUTE, record, schedule, T } from '../record-fixtures.js';
 
 const SINCE = schedule().since;
 const NOW = T + HOUR;
@@ -174,33 +170,6 @@ describe('The turn in a backlog', () => {
     const { start, earlier, settledBefore, checkAt } = planJob(job, { schedule: DAILY, doneBefore: 0, lagMs: 0 }, NOW);
     expect([earlier, settledBefore, mayStart(job, start!, false, NOW)]).toEqual([[], T - DAY, true]);
     expect(checkAt).toBeLessThan(NOW + MINUTE);
-  });
-});
-
-describe('The given-up run that a record keeps for releases without a ledger', () => {
-  const findAbandonedRun = (job: JobRecord) => findGivenUpRuns(withGivenUpRuns(job, undefined, NOW), NOW)[0];
-  const run = (day: number, result: IncompleteRun['result'], attempts = 1) => ({
-    scheduledAt: new Date(T + day * DAY),
-    result,
-    attempts,
-  });
-
-  it.each<[string, JobRecord, TimeEntry[], JobSchedule, IncompleteRun | undefined]>([
-    [
-      'is the last one that has started',
-      withTimes([]),
-      [onDay(-3, 'lost'), onDay(-2, 'failed'), onDay(-1, 'missed')],
-      DAILY,
-      run(-2, 'failed'),
-    ],
-    ['can be lost', withTimes([]), [onDay(-1, 'lost', { executions: 3 })], DAILY, run(-1, 'lost', 3)],
-    ['is no missed time', withTimes([]), [onDay(-1, 'missed')], DAILY, undefined],
-    ["needs `times: 'all'`", record(), [onDay(-1, 'lost')], DAILY, undefined],
-    ['is not kept for a frequent job', withTimes([]), [onDay(-1, 'lost')], every(15 * MINUTE, 'often'), undefined],
-  ])('%s', (_, job, earlier, own, expected) => {
-    const next = withAbandonedRun(job, earlier, own, NOW);
-    expect(findAbandonedRun(next)).toEqual(expected);
-    expect(findAbandonedRun(merge(withResolvedRun(next, NOW), [next], NOW))).toBeUndefined();
   });
 });
 

@@ -1,7 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import {
   findTime,
-  isClosed,
   scheduleIdOf,
   type JobRecord,
   type RecordedSchedule,
@@ -22,6 +21,7 @@ import {
   succeeded,
   withEntry,
 } from '../../../../lib/jobs/record/job-transitions.js';
+import { isClosed } from '../../../../lib/jobs/record/past-runs.js';
 import { observed, presumed } from '../../../../lib/jobs/record/registration.js';
 import { isLostExecution, type MethodEntry, type TimeEntry } from '../../../../lib/jobs/record/time-entry.js';
 import {

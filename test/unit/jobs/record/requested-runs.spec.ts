@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { MOST_REQUESTS, type RequestedRun } from '../../../../lib/jobs/record/job-record.js';
 import { forgotten } from '../../../../lib/jobs/record/job-transitions.js';
 import { merge } from '../../../../lib/jobs/record/record-merge.js';
-import { findDisplacedRequest, requested, requestEnded } from '../../../../lib/jobs/record/requested-runs.js';
+import { findDisplacedRequest, requested } from '../../../../lib/jobs/record/requested-runs.js';
 import { findRunningSince } from '../../../../lib/jobs/record/run-durations.js';
 import { after, DAY, entry, HOUR, record, T } from '../record-fixtures.js';
 
@@ -34,26 +34,10 @@ describe('A request for an earlier time', () => {
     expect(displaced(requestFor(20, 'done'), 30)).toBeUndefined();
   });
 
-  it('resolves only the abandoned run for its own time', () => {
-    const job = after([], { abandoned: { at: T - DAY, time: T - DAY, state: 'failed', executions: 1 } });
-    const isResolved = (day: number) => requestEnded(job, requestFor(day), 'resolved', NOW).abandoned!.isResolved;
-    expect([0, 1, 2].map(isResolved)).toEqual([undefined, true, undefined]);
-  });
-
   it('counts for how long the job has been running', () => {
     const job = after([entry('running', { at: NOW })]);
     expect(findRunningSince(job)).toBe(NOW);
     expect(findRunningSince({ ...job, requests: [requestFor(1, 'running')] })).toBe(T);
-  });
-
-  it.each([
-    ['done', true],
-    ['failed', undefined],
-  ] as const)('resolves an abandoned run only if its retry has succeeded (%s)', (state, isResolved) => {
-    const time = T - 5 * DAY;
-    const request = { time, requestedAt: T, state: 'running', at: T, token: 7 } as const;
-    const job = after([], { requests: [request], abandoned: { at: time, time, state: 'failed', executions: 1 } });
-    expect(requestEnded(job, request, state, NOW).abandoned?.isResolved).toBe(isResolved);
   });
 
   it('has the same order of simultaneous requests on all instances', () => {

@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import type { JobRecord } from '../../../../lib/jobs/record/job-record.js';
-import { outcomeOf } from '../../../../lib/jobs/record/outcome-facts.js';
+import { outcomeOf } from '../../../../lib/jobs/record/past-runs.js';
 import { reconcile, type LocalCopy, type RecordRead } from '../../../../lib/jobs/storage/record-reconciliation.js';
 import { after, DAY, days, entry, HOUR, T } from '../record-fixtures.js';
 

@@ -1,13 +1,14 @@
 import { describe, expect, it } from '@jest/globals';
+import { planJob } from '../../../../lib/jobs/planning/job-planner.js';
 import {
   MOST_REQUESTS,
   scheduleIdOf,
   type JobRecord,
   type RequestedRun,
 } from '../../../../lib/jobs/record/job-record.js';
-import { findNotDoneSpans, outcomeOf } from '../../../../lib/jobs/record/outcome-facts.js';
 import { withCompletedTimes } from '../../../../lib/jobs/record/outcome-transitions.js';
 import type { Outcome } from '../../../../lib/jobs/record/outcomes.js';
+import { findNotDoneSpans, outcomeOf } from '../../../../lib/jobs/record/past-runs.js';
 import { merge } from '../../../../lib/jobs/record/record-merge.js';
 import { spanAt } from '../../../../lib/jobs/record/span.js';
 import { after, DAILY, DAY, entry, HOUR, record, schedule, T } from '../record-fixtures.js';
@@ -41,6 +42,18 @@ describe('The outcome of a time', () => {
     ['unknown', 'a run for it has left no trace', record({ schedules: [schedule({ lastRun: T })] })],
   ])('is %s if %s', (outcome, _, job) => {
     expect(outcomeOf(job, T)).toBe(outcome);
+  });
+
+  it.each(['done', 'resolved'] as const)('is %s for the planner too, although its entry is lost', (outcome) => {
+    const job = after([entry('lost')], { outcomes: { keptFrom: 0, spans: [{ ...spanAt(T), outcome }] } });
+    const { start, incomplete } = planJob(job, { schedule: DAILY, doneBefore: 0, lagMs: 0 }, NOW);
+    expect([outcomeOf(job, T), start, incomplete, findNotDoneSpans(job)]).toEqual([outcome, undefined, undefined, []]);
+  });
+
+  it('is unknown in a summary of runs that were given up', () => {
+    const span = { first: T - 5 * DAY, last: T - DAY, schedule: scheduleIdOf(DAILY), executions: 1 };
+    const job = record({ ledger: { open: [{ ...span, result: 'failed', isSummary: true }], closed: [] } });
+    expect(outcomeOf(job, T - 2 * DAY)).toBe('unknown');
   });
 
   it('is resolved if an operator has resolved the retry of the run with one key', () => {
