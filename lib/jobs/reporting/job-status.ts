@@ -6,7 +6,6 @@ import { findRestartingRun } from '../planning/restarting-run.js';
 import {
   currentScheduleOf,
   findCurrentSchedule,
-  isInPause,
   isPaused,
   isSuspended,
   recordIdOf,
@@ -14,12 +13,11 @@ import {
   type JobRecord,
   type RecordedSchedule,
 } from '../record/job-record.js';
-import { findOutcomes, isClosed, outcomeOf } from '../record/past-runs.js';
-import { overlaps, subtract } from '../record/span.js';
+import { isClosed, outcomeOf } from '../record/past-runs.js';
 import { findObstacleOfRangeRetry, findRangeRetriesUnderWay } from '../record/range-retries.js';
 import { findRunningSince, longestDurationOf } from '../record/run-durations.js';
-import { runsOf, type JobEvents, type RunEvent, type StoredEvent } from '../storage/job-events.js';
-import { findNotDoneRanges, type NotDoneRange } from './not-done.js';
+import { runsOf, type JobEvents, type RunEvent } from '../storage/job-events.js';
+import { findMissedTimes, findNotDoneRanges, type MissedTimes, type NotDoneRange } from './not-done.js';
 
 /** A run hangs if it takes this many times as long as the longest recent one. */
 const HANGING_FACTOR = 3;
@@ -55,19 +53,6 @@ export interface JobRun {
   readonly transferred?: true;
   /** The first key of the call, for a method with `oncePerTick`. Missing if it is too long for the history. */
   readonly key?: string;
-}
-
-/** One or more successive scheduled times of a `@Cron` method at which no instance started a run. */
-export interface MissedTimes {
-  /**
-   * - `skipped`: the previous run had not ended.
-   * - `missed`: no instance was running, the lock store was unavailable, or the lock was not free again after a crash.
-   */
-  readonly result: 'skipped' | 'missed';
-  /** The first of these times. */
-  readonly scheduledAt: Date;
-  /** The first scheduled time after them. Undefined if no run has started since. */
-  readonly until?: Date;
 }
 
 /** A `@Cron` or `@Interval` method with `@WithLock`, with its runs on all instances. */
@@ -110,7 +95,7 @@ export interface JobStatus {
   readonly lastSuccess?: Date;
   /** The last runs, latest first. */
   readonly runs: readonly JobRun[];
-  /** The scheduled times without a run among the last 20 runs, latest first. Always empty for an `@Interval` method. */
+  /** The scheduled times without a run among the last 20 runs, latest first, unless they are resolved. Always empty for an `@Interval` method. */
   readonly missed: readonly MissedTimes[];
 }
 
@@ -156,12 +141,6 @@ export function toStatus(name: string, { record, events, now }: JobState): JobSt
     latest !== undefined && isClosed(record, latest.time) && outcomeOf(record, latest.time) === 'resolved';
   // The decision ends at the next time. An interval records no missed times that would end it otherwise.
   const hasCurrentDecision = isResolved && now < (nextAt ?? 0) + START_GRACE_MS;
-  const lacksRun = latest?.executions === 0 && latest.state !== 'running';
-  // A run on request says nothing about the times around it.
-  const regular = events.filter(({ run }) => run?.nextTime === undefined);
-  const missed = findMissedTimes(regular, lacksRun, now).filter(
-    ({ scheduledAt }) => !isInPause(record, Number(scheduledAt)),
-  );
   return {
     name,
     schedule: current.text,
@@ -177,9 +156,7 @@ export function toStatus(name: string, { record, events, now }: JobState): JobSt
     ...(current.isOff ? { off: true } : {}),
     ...(success ? { lastSuccess: new Date(success.at) } : {}),
     runs: runs.map(toRun).reverse(),
-    missed: withFirstMiss(withoutDoneTimes(runs.reduce(withoutRequestedTime, missed), record, notDone), recent).filter(
-      ({ scheduledAt, until }) => until || Number(scheduledAt) <= now,
-    ),
+    missed: findMissedTimes(record, events),
   };
 }
 
@@ -252,76 +229,4 @@ function toRun({ type, run, mode }: RunEvent): JobRun {
     ...(transferred ? { transferred } : {}),
     ...(mode && JOB_KINDS[mode]?.isLoop && key ? { key } : {}),
   };
-}
-
-/** A run that an operator has asked for takes only its own time out of a gap. */
-function withoutRequestedTime(missed: readonly MissedTimes[], { run }: RunEvent): MissedTimes[] {
-  const { scheduledAt: time = 0, nextTime } = run;
-  return missed.flatMap((gap) => {
-    const [from, until] = [Number(gap.scheduledAt), Number(gap.until ?? Infinity)];
-    if (nextTime === undefined || time < from || time >= until) return gap;
-    const later = nextTime < until ? [{ ...gap, scheduledAt: new Date(nextTime) }] : [];
-    return from < time ? [...later, { ...gap, until: new Date(time) }] : later;
-  });
-}
-
-/** The history lacks a run whose events could not be written. */
-function withoutDoneTimes(
-  missed: readonly MissedTimes[],
-  record: JobRecord,
-  notDone: readonly NotDoneRange[],
-): MissedTimes[] {
-  const done = missed.length > 0 ? findOutcomes(record).filter(({ outcome }) => outcome === 'done') : [];
-  const open = notDone.map(({ first, last }) => ({ first: Number(first), last: Number(last) }));
-  return missed.flatMap((gap) => {
-    const span = { first: Number(gap.scheduledAt), last: Number(gap.until ?? Infinity) - 1 };
-    if (!done.some((each) => overlaps(each, span))) return gap;
-    return subtract(span, done)
-      .reverse()
-      .flatMap((part) => {
-        const range = open.find((each) => overlaps(each, part));
-        const until = part.last < Infinity && { until: new Date(part.last + 1) };
-        return range ? { result: gap.result, scheduledAt: new Date(Math.max(range.first, part.first)), ...until } : [];
-      });
-  });
-}
-
-/** Adds a missed first time, which the history can't show, because no run came before it. */
-function withFirstMiss(missed: readonly MissedTimes[], incomplete: IncompleteRun | undefined): readonly MissedTimes[] {
-  if (missed.length > 0 || incomplete?.result !== 'missed' || incomplete.attempts > 0 || incomplete.requested)
-    return missed;
-  return [{ result: 'missed', scheduledAt: incomplete.scheduledAt }];
-}
-
-/** Compares the scheduled time of each run with the next times that the run before it has recorded. */
-function findMissedTimes(events: JobEvents, lacksLatestRun: boolean, now: number): readonly MissedTimes[] {
-  // The store has deleted the starts before that, so runs would seem to be missing.
-  const firstStart = events.findIndex(({ type }) => type === 'running');
-  const runs = new Map<number, StoredEvent[]>();
-  for (const event of firstStart < 0 ? [] : events.slice(firstStart)) {
-    const time = event.run?.scheduledAt;
-    if (time !== undefined) runs.set(time, [...(runs.get(time) ?? []), event]);
-  }
-  const missed: MissedTimes[] = [];
-  // The store keeps only the last notes, so each earlier time may also have found its work done.
-  const neededFrom = events.findLast(({ note }) => note?.kind === 'unneeded')?.nextAt ?? -Infinity;
-  const add = (result: MissedTimes['result'], first: number, until: number): void => {
-    const switchedOn = events.findLast(({ wasOff, at, afterPause: end = at }) => wasOff && end > first && end <= until);
-    const from = Math.max(first, neededFrom, switchedOn?.afterPause ?? switchedOn?.nextAt ?? -Infinity);
-    if (from >= until || now < neededFrom + START_GRACE_MS) return;
-    missed.unshift({ result, scheduledAt: new Date(from), ...(until === Infinity ? {} : { until: new Date(until) }) });
-  };
-  const times = [...runs.keys()].sort((one, other) => one - other);
-  for (const [index, time] of times.entries()) {
-    const [start, end] = [runs.get(time)![0]!, runs.get(time)!.at(-1)!];
-    const nextRun = times[index + 1] ?? Infinity;
-    const hasNewSchedule = runs.get(nextRun)?.[0]!.schedule !== end.schedule;
-    if (nextRun === Infinity ? !lacksLatestRun : hasNewSchedule) continue;
-    const { nextAt: afterStart = Infinity } = start;
-    const isStillRunning = nextRun === Infinity && end.type === 'running';
-    const afterEnd = isStillRunning ? Infinity : Math.min(end.nextAt ?? Infinity, nextRun);
-    add('skipped', afterStart, afterEnd);
-    if (afterEnd + START_GRACE_MS <= now || nextRun < Infinity) add('missed', afterEnd, nextRun);
-  }
-  return missed;
 }

@@ -1,6 +1,10 @@
-import type { JobRecord } from '../record/job-record.js';
+import { MAX_LOG_ENTRIES } from '../../stores/support/shared-logs.js';
+import { scheduleIdOf, type JobRecord } from '../record/job-record.js';
 import type { NotDoneSpan } from '../record/outcomes.js';
-import { findNotDoneSpans } from '../record/past-runs.js';
+import { findNotDoneSpans, findOutcomes } from '../record/past-runs.js';
+import type { JobEvents } from '../storage/job-events.js';
+import { findGapsBefore } from '../storage/old-formats/history-import.js';
+import { readStoredSchedule } from '../schedule/stored-schedule.js';
 
 /** Successive scheduled times of a `@Cron` method that are neither completed nor resolved, and have the same result. */
 export interface NotDoneRange {
@@ -19,6 +23,19 @@ export interface NotDoneRange {
   readonly result: 'missed' | 'skipped' | 'lost' | 'failed' | 'unknown';
 }
 
+/** One or more successive scheduled times of a `@Cron` method at which no instance started a run. */
+export interface MissedTimes {
+  /**
+   * - `skipped`: the previous run had not ended.
+   * - `missed`: no instance was running, the lock store was unavailable, or the lock was not free again after a crash.
+   */
+  readonly result: 'skipped' | 'missed';
+  /** The first of these times. */
+  readonly scheduledAt: Date;
+  /** The first scheduled time after them. Undefined if no run has started since. */
+  readonly until?: Date;
+}
+
 export function findNotDoneRanges(record: JobRecord): NotDoneRange[] {
   return findNotDoneSpans(record).map(toNotDoneRange);
 }
@@ -31,4 +48,26 @@ export function toNotDoneRange({ first, last, count, hasMore, outcome }: NotDone
     ...(hasMore && { hasMore }),
     result: outcome,
   };
+}
+
+/** Returns the times without a run between the runs that the history shows, latest first. */
+export function findMissedTimes(record: JobRecord, events: JobEvents): MissedTimes[] {
+  const starts = events.filter(({ type }) => type === 'running').flatMap(({ run }) => run?.scheduledAt ?? []);
+  const shownFrom = starts.length < MAX_LOG_ENTRIES ? 0 : Math.min(...starts);
+  const known = findOutcomes(record).filter(({ outcome }) => outcome !== 'empty');
+  const later = [...starts, ...known.filter(({ outcome }) => outcome !== 'paused').map(({ first }) => first)];
+  const missed = findNotDoneSpans(record).flatMap(({ first, last, outcome, schedule }): MissedTimes[] => {
+    if ((outcome !== 'missed' && outcome !== 'skipped') || last < shownFrom) return [];
+    const next = Math.min(...later.filter((time) => time > last));
+    const { text = '', zone } = record.schedules.find((each) => scheduleIdOf(each) === schedule) ?? {};
+    const until = Math.min(next, (zone && readStoredSchedule(text, zone)?.(last)) || Infinity);
+    return [{ result: outcome, scheduledAt: new Date(first), ...(next < Infinity && { until: new Date(until) }) }];
+  });
+  const gaps = record.outcomes?.keptFrom ? [] : findGapsBefore(known[0]?.first ?? Infinity, events);
+  const older = gaps.map(({ first, last }): MissedTimes => ({
+    result: 'missed',
+    scheduledAt: new Date(first),
+    until: new Date(last + 1),
+  }));
+  return [...older, ...missed].reverse();
 }

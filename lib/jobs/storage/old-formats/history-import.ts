@@ -9,6 +9,7 @@ import {
   type RecordPart,
   type ScheduleName,
 } from '../../record/job-record.js';
+import type { Span } from '../../record/span.js';
 import { lockKeyOf } from '../../record/time-entry.js';
 import {
   keyOf,
@@ -104,6 +105,17 @@ function importEvents(all: JobEvents, record: JobRecord, known: readonly Schedul
       at: decision.at,
     },
   };
+}
+
+/** Releases without outcomes show missed times only as gaps between their runs. Returns those before `limit`. */
+export function findGapsBefore(limit: number, events: JobEvents): Span[] {
+  const steps = events.filter(({ type, wasOff }) => type !== 'scheduled' || wasOff);
+  return steps.flatMap(({ type, run, schedule }, index) => {
+    const previous = steps[index - 1];
+    if (type !== 'running' || !previous?.run || previous.schedule !== schedule) return [];
+    const [first, until] = [previous.nextAt ?? Infinity, run?.scheduledAt ?? 0];
+    return first < until && until <= limit ? { first, last: until - 1 } : [];
+  });
 }
 
 /** Whether the job has to start at `nextAt` of this event. Notes that don't come from a tick can be written at any time. */
