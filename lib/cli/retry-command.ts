@@ -1,9 +1,9 @@
 import { formatTime } from '../common/errors.js';
 import { quote } from '../common/redact.js';
 import { hasNextRun, type WatchedJob } from '../jobs/reporting/job-attention.js';
-import { commandFor, resolveCommand } from '../jobs/reporting/texts/advised-commands.js';
+import { commandFor, resolveCommand } from '../jobs/reporting/texts/advice.js';
 import { describeKeyCondition } from '../jobs/reporting/texts/incomplete-runs.js';
-import { describeRange } from '../jobs/reporting/texts/not-done-list.js';
+import { describeRange } from '../jobs/reporting/texts/not-done-times.js';
 import { describeOmissions } from '../jobs/reporting/texts/range-retries.js';
 import { isUnattended } from '../jobs/reporting/job-status.js';
 import type { LockManager } from '../manager/lock-manager.js';

@@ -2,7 +2,7 @@ import { hasNextRun, type ReportedJob } from '../jobs/reporting/job-attention.js
 import type { NotDoneRange } from '../jobs/reporting/not-done.js';
 import { explainIncomplete } from '../jobs/reporting/texts/incomplete-runs.js';
 import { describeHangingRun, describeOtherGivenUpRuns } from '../jobs/reporting/texts/job-report.js';
-import { describeRange } from '../jobs/reporting/texts/not-done-list.js';
+import { describeRange } from '../jobs/reporting/texts/not-done-times.js';
 import { explainOverdue } from '../jobs/reporting/texts/overdue-jobs.js';
 import { situationOfRun, type RunSituation } from '../jobs/reporting/run-situation.js';
 import { isUnattended } from '../jobs/reporting/job-status.js';
@@ -96,9 +96,8 @@ const ADVISED_ACTIONS: Partial<Record<RunSituation, JobRow['advisedAction']>> = 
   unattended: 'forget',
   'failed repetition': 'resolve',
   'resolve only': 'resolve',
-  range: 'retry',
-  'range of a replaced schedule': 'retry',
-  'single run': 'retry',
+  'replaced schedule': 'retry',
+  retry: 'retry',
 };
 
 function findAdvisedAction(job: ReportedJob): JobRow['advisedAction'] {
@@ -106,6 +105,8 @@ function findAdvisedAction(job: ReportedJob): JobRow['advisedAction'] {
   // No action on the job ends a run, and a retry would wait for it.
   if (paused || runs[0]?.result === 'running') return undefined;
   if (!incomplete) return overdue && !hasJob ? 'forget' : undefined;
+  // An instance may be about to repeat the run, which `forget` would drop.
+  if (incomplete.retry && !isUnattended(job)) return undefined;
   const action = ADVISED_ACTIONS[situationOfRun(job)];
   // An instance counts the range at its next check, and a retry is possible from then on.
   return action === 'retry' && incomplete.range && !incomplete.range.count ? undefined : action;

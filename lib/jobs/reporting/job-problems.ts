@@ -1,13 +1,12 @@
 import { findRequestedRun, spanOf, type IncompleteRun } from '../planning/incomplete-run.js';
-import { currentScheduleOf, findCurrentSchedule, findTime, type JobRecord } from '../record/job-record.js';
-import { contains, overlaps, subtract, type Span } from '../record/span.js';
+import { findCurrentSchedule, findTime, type JobRecord } from '../record/job-record.js';
+import { contains } from '../record/span.js';
 import type { NotDoneSpan } from '../record/outcomes.js';
 import { findRequest } from '../record/requested-runs.js';
-import { findDelayedSpans, findRangeRetriesUnderWay, hasRetryableRuns } from '../record/range-retries.js';
+import { findDelayedSpans } from '../record/range-retries.js';
 import type { WatchedJob } from './job-attention.js';
 import { isUnattended } from './job-status.js';
 import { findUnnamedSpans, type CheckedJob } from './unnamed-times.js';
-import { countTimes } from '../schedule/scheduled-times.js';
 
 /* What is wrong with a job at one check, whatever has been logged before. */
 
@@ -44,13 +43,6 @@ export interface OpenRun extends ProblemOf<'incomplete run' | 'reminder' | 'wait
   readonly run: IncompleteRun;
 }
 
-/** `times: 'all'` has given up these times without a run. */
-export interface GivenUpRange extends ProblemOf<'given-up range'> {
-  readonly span: Span;
-  /** A run has followed, so the range does not grow any more. */
-  readonly hasEnded: boolean;
-}
-
 /** These times are not done, and the record knows of no warning about them. */
 export interface UnnamedRange extends ProblemOf<'unnamed range'> {
   readonly span: NotDoneSpan;
@@ -63,14 +55,13 @@ export interface Overdue extends ProblemOf<'overdue'> {
 }
 
 /** The identity of a hanging run is its start. */
-export type Problem = EarlierRun | OpenRun | GivenUpRange | UnnamedRange | Overdue | ProblemOf<'hanging run'>;
+export type Problem = EarlierRun | OpenRun | UnnamedRange | Overdue | ProblemOf<'hanging run'>;
 
 export function findProblems(finding: Finding): Problem[] {
   const { job, checked } = finding;
   const unnamed = checked ? findUnnamedSpans(checked) : [];
   return [
     ...findEarlierRuns(finding),
-    ...findGivenUpRanges(finding),
     ...unnamed.map((span): Problem => ({ kind: 'unnamed range', identity: span.first, span })),
     // The operator who has paused a job knows its state.
     ...(job.paused ? [] : [...findRecentRun(finding), ...findOverdue(finding), ...findHiddenRequest(finding)]),
@@ -83,30 +74,6 @@ function findEarlierRuns({ earlier, record }: Finding): EarlierRun[] {
     .filter((run) => !startsOnRequest(record, run) && !isDelayedByRangeRetry(record, run))
     .filter((run) => run.retry === 'requested' || !isInGivenUpRange(record, run))
     .map((run) => ({ kind: 'earlier run', identity: Number(run.scheduledAt), run }));
-}
-
-/** The latest time has its own report. */
-function findGivenUpRanges(finding: Finding): GivenUpRange[] {
-  const { job, record, recent } = finding;
-  const lastRun = currentScheduleOf(record).lastRun ?? 0;
-  return (job.givenUp ?? [])
-    .filter(isWithoutRun)
-    .map(spanOf)
-    .filter(({ last }) => last !== Number(recent?.scheduledAt))
-    .flatMap((span) => withoutRetriedTimes(finding, span))
-    .map((span) => ({ kind: 'given-up range', identity: span.first, span, hasEnded: span.last < lastRun }));
-}
-
-/**
- * Removes the times that an operator has already asked to retry, because a second request would retry them again.
- * This needs the job's schedule to find the first and last time of each remaining part. So a process that doesn't have
- * the job returns no parts for a span that overlaps such a retry.
- */
-function withoutRetriedTimes({ record, checked }: Finding, span: Span): Span[] {
-  const retried = findRangeRetriesUnderWay(record).filter((retry) => overlaps(retry, span));
-  if (retried.length === 0 || !hasRetryableRuns(record, span)) return [span];
-  const timeAfter = checked?.own.timeAfter;
-  return timeAfter ? subtract(span, retried).flatMap((part) => countTimes(timeAfter, part) ?? []) : [];
 }
 
 function findRecentRun({ job, recent }: Finding): OpenRun[] {
@@ -159,7 +126,7 @@ function isWithoutRun({ attempts, range }: IncompleteRun): boolean {
   return attempts === 0 && !range?.includesCompleted;
 }
 
-/** A time from before the job had `times: 'all'` has no backlog, and does not enter the ledger. */
+/** A time from before the job had `times: 'all'` has no backlog, and is not given up with its range. */
 function isInGivenUpRange(record: JobRecord, { scheduledAt, attempts }: IncompleteRun): boolean {
   const hasBacklog = findTime(record, Number(scheduledAt))?.backlog !== undefined;
   return findCurrentSchedule(record)?.catchesUpAll === true && hasBacklog && attempts === 0;

@@ -2,7 +2,7 @@ import type { JobContext } from '../job.js';
 import type { Span } from '../record/span.js';
 import { mapInSlices } from '../storage/slices.js';
 import { toWarnings, type Warning } from './problem-warnings.js';
-import { describeMissedJobs } from './texts/missed-times.js';
+import { describeMissedJobs } from './texts/not-done-times.js';
 import { describeRecovery } from './texts/overdue-jobs.js';
 import { findProblems, type Finding, type Problem } from './job-problems.js';
 import { LoggedProblems } from './logged-problems.js';
@@ -64,9 +64,7 @@ export class JobWarnings {
       toWarnings(finding, problem, news, this.context.warnings.commandFlags);
     const recovery = logged.noteRecovery(job) ? [{ job, text: describeRecovery(job.name) }] : [];
     // The log tells the events in their order.
-    const past = news.filter(
-      ({ kind }) => kind === 'earlier run' || kind === 'given-up range' || kind === 'unnamed range',
-    );
+    const past = news.filter(({ kind }) => kind === 'earlier run' || kind === 'unnamed range');
     const present = news.filter((problem) => !past.includes(problem));
     return [...past.flatMap(describe), ...recovery, ...present.flatMap(describe)];
   }

@@ -5,7 +5,7 @@ import { spanAt, type Span } from '../record/span.js';
 import { MOST_OUTCOME_SPANS } from '../record/outcomes.js';
 import type { WatchedJob } from './job-attention.js';
 import { hasOtherReport, isMissed } from './job-problems.js';
-import type { EarlierRun, Finding, GivenUpRange, Problem, UnnamedRange } from './job-problems.js';
+import type { EarlierRun, Finding, Problem, UnnamedRange } from './job-problems.js';
 import { withoutNamedTimes } from './unnamed-times.js';
 
 /** A record has fewer times than this. */
@@ -37,12 +37,9 @@ export class LoggedProblems {
    * @param mayNameMisses false while the missed runs and the ranges of a frequent job wait for their shared warning
    */
   note(finding: Finding, problems: readonly Problem[], mayNameMisses: boolean): Problem[] {
-    // The ranges of two schedules can overlap, so each one is compared with the earlier checks only.
-    const givenUpUntil = this.#last.get('given-up range') ?? 0;
-    const news = problems.filter((each) => {
-      if (each.kind === 'given-up range') return this.#noteGivenUpRange(each, givenUpUntil);
-      return each.kind !== 'unnamed range' && this.#noteOne(finding, each, mayNameMisses);
-    });
+    const news = problems.filter(
+      (each) => each.kind !== 'unnamed range' && this.#noteOne(finding, each, mayNameMisses),
+    );
     // A range names only the times that no warning about a single run names, including those of this check.
     return problems.flatMap((each): Problem[] => {
       if (each.kind === 'unnamed range') return mayNameMisses ? this.#noteRange(finding, each) : [];
@@ -76,13 +73,6 @@ export class LoggedProblems {
   #noteIdentity({ kind, identity }: Problem): boolean {
     const isNew = this.#last.get(kind) !== identity;
     this.#last.set(kind, identity);
-    return isNew;
-  }
-
-  /** While nothing runs, a range grows with each scheduled time. It is named again when it has ended. */
-  #noteGivenUpRange({ kind, span, hasEnded }: GivenUpRange, namedUntil: number): boolean {
-    const isNew = span.first > namedUntil || (hasEnded && span.last > namedUntil);
-    if (isNew) this.#last.set(kind, Math.max(span.last, this.#last.get(kind) ?? 0));
     return isNew;
   }
 

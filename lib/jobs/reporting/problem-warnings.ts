@@ -5,10 +5,13 @@ import type { WatchedJob } from './job-attention.js';
 import { isMissed, isRunning, needsAdvice, type Finding, type OpenRun, type Problem } from './job-problems.js';
 import { isUnattended } from './job-status.js';
 import type { MissedSpan } from './range-groups.js';
-import { describeEarlierRun } from './texts/incomplete-runs.js';
 import { describeHangingRun, describeProblem } from './texts/job-report.js';
-import { describeGivenUpTimes, describeLeftTimes, describeMissedTimes } from './texts/missed-times.js';
-import { describeNotDoneTimes } from './texts/not-done-list.js';
+import {
+  describeEarlierRun,
+  describeLeftTimes,
+  describeMissedTimes,
+  describeNotDoneTimes,
+} from './texts/not-done-times.js';
 
 /* Chooses the warnings for a problem. The folder `texts` has their words. */
 
@@ -27,8 +30,6 @@ export function toWarnings(finding: Finding, problem: Problem, news: readonly Pr
   switch (problem.kind) {
     case 'earlier run':
       return [{ job, text: describeEarlierRun(job, problem.run, flags) }];
-    case 'given-up range':
-      return [{ job, text: describeGivenUpTimes(job, problem.span, flags) }];
     case 'unnamed range': {
       const spans = news.flatMap((each) => (each.kind === 'unnamed range' ? each.span : []));
       return problem.span === spans[0] ? toRangeWarnings(finding, spans, flags) : [];

@@ -1,12 +1,10 @@
 import { findStartableSpans } from '../planning/waiting-runs.js';
-import { currentScheduleOf, type JobRecord } from '../record/job-record.js';
+import { currentScheduleOf } from '../record/job-record.js';
 import { isDoneOrResolved } from '../record/past-runs.js';
 import { findRangeRetriesUnderWay, hasRetryableRuns } from '../record/range-retries.js';
-import { findRequests } from '../record/requested-runs.js';
 import { contains, spanAt, type Span } from '../record/span.js';
 import { isWaiting } from '../record/time-entry.js';
 import type { WatchedJob } from './job-attention.js';
-import type { NotDoneRange } from './not-done.js';
 
 /* Which of the times that are not done a report names together. */
 
@@ -43,29 +41,21 @@ export function withListedEnd(job: WatchedJob, span: Span): Span {
   return { first: span.first, last };
 }
 
-/** Separates the listed ranges that begin with a run which is under way from those that need an operator. */
-export function groupListedRanges(job: WatchedJob, now: number): { waiting: NotDoneRange[]; open: NotDoneRange[] } {
+/** Returns the listed ranges that need an operator, because no request and no `catchUp` is working on them. */
+export function findOpenRanges(job: WatchedJob, now: number): Span[] {
   const { record } = job;
-  // The retry of a range has its own report.
+  const runs = [...record.times, ...(record.requests ?? [])];
+  const started = runs
+    .filter(({ state }) => state === 'running' || state === 'waiting')
+    .map(({ time }) => spanAt(time));
+  const underWay = [...started, ...findStartableSpans(record, now)];
   const isRetried = (span: Span): boolean =>
     findRangeRetriesUnderWay(record).some((retry) => contains(retry, span)) && hasRetryableRuns(record, span);
-  const notDone = (job.notDone ?? []).filter((range) => !isRetried(toSpan(range)));
-  const underWay = findTimesUnderWay(record, now);
-  const waiting = notDone.filter(({ first }) => underWay.some((span) => contains(span, spanAt(Number(first)))));
-  return { waiting, open: notDone.filter((range) => !waiting.includes(range)) };
-}
-
-/** Returns the times that are running, or that a request or `catchUp` starts. */
-function findTimesUnderWay(record: JobRecord, now: number): Span[] {
-  const running = record.times.filter(({ state }) => state === 'running');
-  const requested = [...findRequests(record, 'waiting'), ...findRequests(record, 'running')];
-  return [...[...running, ...requested].map(({ time }) => spanAt(time)), ...findStartableSpans(record, now)];
+  return spansOf(job).filter(
+    (span) => !isRetried(span) && !underWay.some((each) => contains(each, spanAt(span.first))),
+  );
 }
 
 function spansOf({ notDone = [] }: WatchedJob): Span[] {
-  return notDone.map(toSpan);
-}
-
-export function toSpan({ first, last }: NotDoneRange): Span {
-  return { first: Number(first), last: Number(last) };
+  return notDone.map(({ first, last }) => ({ first: Number(first), last: Number(last) }));
 }

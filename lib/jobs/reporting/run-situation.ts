@@ -2,87 +2,65 @@ import { spanOf, type IncompleteRun } from '../planning/incomplete-run.js';
 import { findTime } from '../record/job-record.js';
 import { hasUnknownTimes, outcomeOf } from '../record/past-runs.js';
 import { findRangeRetriesUnderWay, findRemainingSpans, hasRetryableRuns } from '../record/range-retries.js';
-import { contains, within } from '../record/span.js';
-import { hasNextRun, type ReportedJob } from './job-attention.js';
+import { contains, within, type Span } from '../record/span.js';
+import { hasNextRun, type ReportedJob, type WatchedJob } from './job-attention.js';
 import { isUnattended, type JobRun } from './job-status.js';
 import { findOpenCalls } from './open-calls.js';
 
-/* The situation of an incomplete run decides its advice. `texts/incomplete-run-advice.ts` has the words for each one. */
-
-/** Something else matters more than the question of whether to repeat the run. */
-type Circumstance =
-  /** An instance still tries to start it. */
-  | 'delayed'
+/** Decides the advice for runs that are not done. `texts/advice.ts` has the words for each situation. */
+export type RunSituation =
+  /** An instance still tries to start it, or the process that reports it is going to. */
+  | 'under way'
   /** Shutdowns keep interrupting it, and `catchUp` keeps repeating it. */
   | 'restarting'
   /** It was skipped for a long run, which has succeeded since. */
   | 'harmless'
   /** It should start again, and an instance has recorded why it does not. */
   | 'blocked'
-  /** No instance has had the job since its time. */
-  | 'unattended';
-
-/** The run is repeated or replaced without an operator. */
-type Outlook =
+  /** No instance may have the job any more. */
+  | 'unattended'
   | 'in a retried range'
-  /** `catchUp` or a request starts it, and the process that reports it has the job. */
-  | 'starts again'
-  /** The same, but the job may be gone: the process that reports it lacks the job, or the job is overdue. */
-  | 'starts unless removed'
-  /** The same on the command line, which can't tell whether an instance has the job. */
-  | 'starts if an instance runs'
+  /** `catchUp` or a request starts it, but this process can't tell whether an instance has the job. */
+  | 'needs an instance'
   /** The next run of a frequent job follows within minutes. The command line skips this one, to give a person the choice. */
-  | 'replaced soon';
-
-/** The run stays incomplete until an operator acts. */
-type Choice =
+  | 'replaced soon'
   /** An operator has asked to repeat a completed time, and that run has not succeeded. */
   | 'failed repetition'
   /** No retry can start it, because of the kind of its job, or because the job is off. */
   | 'resolve only'
-  | 'range'
-  /** Runs may have completed these times without a trace, so the retry of a range would leave them out. */
-  | 'unknown range'
-  /** The retry of a range would leave these runs out too. */
-  | 'range of a replaced schedule'
   /** A run may have completed it without a trace. */
   | 'unknown'
-  | 'single run';
+  /** The retry of a range leaves these runs out, because a run of the current schedule may have done their work. */
+  | 'replaced schedule'
+  | 'retry';
 
-export type RunSituation = Circumstance | Outlook | Choice;
-
-/** The job must have an incomplete run. If several situations fit, the first one in the lists above counts. */
+/** The job must have an incomplete run. */
 export function situationOfRun(job: ReportedJob): RunSituation {
-  return findCircumstance(job) ?? findOutlook(job) ?? choiceOf(job);
-}
-
-function findCircumstance(job: ReportedJob): Circumstance | undefined {
-  const { retry, harmless, blockedBy } = job.incomplete!;
-  if (retry === 'delayed') return 'delayed';
-  if (job.interruptions) return 'restarting';
-  if (harmless && !job.overdue) return 'harmless';
-  if (blockedBy) return 'blocked';
-  return isUnattended(job) ? 'unattended' : undefined;
-}
-
-function findOutlook(job: ReportedJob): Outlook | undefined {
-  const { hasJob, overdue, isFrequent, givenUp } = job;
-  const { retry, requested } = job.incomplete!;
-  if (isInRetriedRange(job)) return 'in a retried range';
-  if (!retry) return isFrequent && !overdue && !requested && !givenUp ? 'replaced soon' : undefined;
-  if (hasJob) return 'starts again';
-  return overdue || hasJob === false ? 'starts unless removed' : 'starts if an instance runs';
-}
-
-function choiceOf(job: ReportedJob): Choice {
-  const { record, paused } = job;
+  const { record, hasJob, overdue, isFrequent, givenUp, paused } = job;
   const run = job.incomplete!;
-  const isOff = !hasNextRun(job) && !paused;
+  if (run.retry === 'delayed') return 'under way';
+  if (job.interruptions) return 'restarting';
+  if (run.harmless && !overdue) return 'harmless';
+  if (run.blockedBy) return 'blocked';
+  if (isUnattended(job)) return 'unattended';
+  if (isInRetriedRange(job)) return 'in a retried range';
+  if (run.retry && hasJob) return 'under way';
+  if (run.retry) return overdue || hasJob === false ? 'unattended' : 'needs an instance';
+  if (isFrequent && !overdue && !run.requested && !givenUp) return 'replaced soon';
   if (run.requested && record && outcomeOf(record, Number(run.scheduledAt)) === 'done') return 'failed repetition';
-  if (run.resolveOnly || isOff) return 'resolve only';
-  if (!run.range) return isUnknown(job) ? 'unknown' : 'single run';
-  if (record && hasRetryableRuns(record, spanOf(run))) return 'range';
-  return record && hasUnknownTimes(record, spanOf(run)) ? 'unknown range' : 'range of a replaced schedule';
+  if (run.resolveOnly || (!hasNextRun(job) && !paused)) return 'resolve only';
+  if (run.range && record) return situationOfTimes({ record, canRetry: true }, spanOf(run));
+  return isUnknown(job) ? 'unknown' : 'retry';
+}
+
+/** For times that no instance will start by itself. */
+export function situationOfTimes(
+  { record, canRetry }: Pick<WatchedJob, 'record' | 'canRetry'>,
+  span: Span,
+): RunSituation {
+  if (canRetry && hasRetryableRuns(record, span)) return 'retry';
+  if (hasUnknownTimes(record, span)) return 'unknown';
+  return canRetry ? 'replaced schedule' : 'resolve only';
 }
 
 /** Whether the retry of a range is going to start the incomplete run. */

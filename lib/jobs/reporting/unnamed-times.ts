@@ -5,7 +5,7 @@ import { currentScheduleOf, findCurrentSchedule, scheduleIdOf, type JobRecord } 
 import { spanAt, subtract, type Span } from '../record/span.js';
 import { toCountedSpan } from '../record/outcome-transitions.js';
 import { isNotDone, type NotDoneSpan, type OutcomeSpan } from '../record/outcomes.js';
-import { findOutcomes, givenUpSpansOf } from '../record/past-runs.js';
+import { findOutcomes } from '../record/past-runs.js';
 import { findDelayedSpans, findRangeRetriesUnderWay } from '../record/range-retries.js';
 
 /* Which of the times that are not done still need a warning. */
@@ -85,19 +85,17 @@ function waitsForItsEnd({ isFrequent }: CheckedJob, span: NotDoneSpan, all: read
   return isFrequent && previous?.isNamed === true;
 }
 
-/** Returns the times that can still start, that have a request or lie in a retried range, or that `catchUp` has given up. */
-function findTimesWithOwnReport({ record, own, settledBefore, now }: CheckedJob, span: NotDoneSpan): Span[] {
+/** Returns the times that can still start, have a request, or lie in a retried range. */
+function findTimesWithOwnReport({ record, settledBefore, now }: CheckedJob, span: NotDoneSpan): Span[] {
   const underWay = record.times.filter(
     (entry) => entry.time >= settledBefore && (entry.state === 'running' || findRetry(record, entry, now)),
   );
   const requested = (record.requests ?? []).filter(({ state }) => state === 'waiting' || state === 'running');
-  // Only the warning about a range says that the schedule has changed.
-  const givenUp = span.schedule === scheduleIdOf(own) ? givenUpSpansOf(record) : [];
   const delayed = span.outcome === 'missed' ? findDelayedSpans(record) : [];
   const retried = findRangeRetriesUnderWay(record).filter(
     ({ schedule }) => schedule === span.schedule && span.outcome !== 'unknown',
   );
-  return [...[...underWay, ...requested].map(({ time }) => spanAt(time)), ...givenUp, ...delayed, ...retried];
+  return [...[...underWay, ...requested].map(({ time }) => spanAt(time)), ...delayed, ...retried];
 }
 
 /** Returns the first time of the span that must not be named yet. */

@@ -4,14 +4,11 @@ import { MAX_LOG_ENTRIES } from '../../../stores/support/shared-logs.js';
 import { beginsAfterClosedRun, spanOf, type IncompleteRun } from '../../planning/incomplete-run.js';
 import { currentScheduleOf } from '../../record/job-record.js';
 import { hasUnknownTimes } from '../../record/past-runs.js';
-import type { ReportedJob } from '../job-attention.js';
+import type { ReportedJob, WatchedJob } from '../job-attention.js';
 import { findOpenCalls } from '../open-calls.js';
 import { findRun, isLoopInterrupted } from '../run-situation.js';
-import { adviseOnEarlierTime } from './advised-commands.js';
 
 /* Why a run is not completed, and whether it starts again. */
-
-const NAMED_ATTEMPTS = 3;
 
 /** Returns the scheduled time of a run, or the number and both ends of several. */
 export function describeRuns(run: IncompleteRun): string {
@@ -27,12 +24,9 @@ export function describeFirstTime(run: IncompleteRun): string {
 }
 
 const OBSTACLES = {
-  hanging:
-    'One instance does not start it, because an earlier attempt of this job has lost its lock there and has not returned. Any other instance that has the job can still start it, usually within a minute. If none does, the attempt that hangs has to end. Restart its process, and let the method stop when its signal aborts.',
-  unknown:
-    'It should start again, but has not for two minutes, although its key is free. Look for errors in the log of the instances, and for a decorator or `waitForCompletion` that keeps the call from the method. The instances keep trying.',
-  unscheduled:
-    'It does not start, because that is not a scheduled time of the job. Check the time zone, and ask again.',
+  hanging: 'One instance does not start it, because an earlier attempt has lost its lock there and has not returned.',
+  unknown: 'It should start again, but has not for two minutes, although its key is free.',
+  unscheduled: 'It does not start, because that is not a scheduled time of the job.',
 };
 
 /** Returns why the run is incomplete, and whether it will be repeated. */
@@ -46,7 +40,7 @@ export function explainIncomplete(job: ReportedJob): string {
   if (job.interruptions)
     return `shutdowns have interrupted it ${job.interruptions} times, and \`catchUp\` keeps repeating it. A start that could not be recorded counts too. The job itself may cause these restarts, for example by exceeding a memory limit of PM2 or Kubernetes.`;
   const cause = explainCause(job, incomplete!) + describeOtherCalls(job, incomplete!, hasUnnamedCalls);
-  if (blockedBy) return `${cause} ${OBSTACLES[blockedBy]}${blockedBy === 'hanging' ? describeLostAttempts(job) : ''}`;
+  if (blockedBy) return `${cause} ${OBSTACLES[blockedBy]}`;
   if (job.hasUnreachedCalls)
     return `${cause} The retry has left out calls that the job does not make any more, or whose result is unknown.`;
   if (keyResult !== undefined && !hasJob && !incomplete!.resolveOnly && !incomplete!.harmless)
@@ -60,17 +54,6 @@ export function explainIncomplete(job: ReportedJob): string {
   if (otherSchedule)
     return `${cause} The job has also had another schedule (${otherSchedule}). If both schedules get a run for the same period, as a retry can cause, the work is done twice.`;
   return job.isOutOfAttempts && attempts > 1 ? `${cause} It is not repeated after ${attempts} attempts.` : cause;
-}
-
-/** The record does not say which attempt hangs, and it can be one for another time. Begins with a space, or is empty. */
-function describeLostAttempts({ runs }: ReportedJob): string {
-  const attempts = runs
-    .filter(({ result }) => result === 'lost')
-    .slice(0, NAMED_ATTEMPTS)
-    .map(
-      ({ scheduledAt, startedAt, pod, pid }) => `for ${formatTime(scheduledAt ?? startedAt)} on ${pod} (pid ${pid})`,
-    );
-  return attempts.length === 0 ? '' : ` The last attempts that have lost their lock: ${attempts.join(', ')}.`;
 }
 
 const MISS_CAUSES = {
@@ -109,14 +92,11 @@ const RANGE_RESULTS = {
   skipped: 'They have not started.',
 };
 
-export const UNKNOWN_RESULTS =
-  'Only your own data shows which of these times are completed, because results may not have been saved.';
-
 function explainRange({ record }: ReportedJob, run: IncompleteRun): string {
   const subject = `\`catchUp\` has given up ${describeRuns(run)}.`;
   if (run.range!.includesCompleted)
     return `${subject} They are too many to list, and completed runs lie between them. The log of the instances names each one.`;
-  return `${subject} ${record && hasUnknownTimes(record, spanOf(run)) ? UNKNOWN_RESULTS : RANGE_RESULTS[run.result]}`;
+  return `${subject} ${record && hasUnknownTimes(record, spanOf(run)) ? 'Their results may not have been saved.' : RANGE_RESULTS[run.result]}`;
 }
 
 /** A loop can have problems with several keys, and an operator who knows only one would resolve the others unseen. */
@@ -138,29 +118,17 @@ export function describeError({ isLoop }: ReportedJob, error: string | undefined
 }
 
 /** For a time that is not the latest one any more, so that neither `catchUp` nor a plain retry starts it. */
-export function describeEarlierRun(job: ReportedJob, incomplete: IncompleteRun, flags: string): string {
-  const { name } = job;
-  const { scheduledAt, retry, attempts, resolveOnly } = incomplete;
-  // A run that has started may have done a part of its work.
-  const check = attempts > 0 ? 'Check what was done. ' : '';
-  const needsEachRun = job.record && currentScheduleOf(job.record).catchesUpAll;
-  const condition = needsEachRun ? 'To complete it' : 'If later runs do not cover its work';
-  const advice = `${check}${condition}, ${adviseOnEarlierTime(name, Number(scheduledAt), !resolveOnly, flags)}.`;
-  if (retry === 'requested')
-    return `The retry of ${name} for ${formatTime(scheduledAt)} was dropped, because the next scheduled time came first. ${advice}`;
-  return `${explainEarlierRun(job, incomplete)} ${advice}`;
-}
-
-export function explainEarlierRun(job: ReportedJob, incomplete: IncompleteRun): string {
+export function explainEarlierRun(job: WatchedJob, incomplete: IncompleteRun): string {
   const { name, record } = job;
-  const { scheduledAt, result } = incomplete;
+  const { scheduledAt, result, retry } = incomplete;
+  if (retry === 'requested')
+    return `The retry of ${name} for ${formatTime(scheduledAt)} was dropped, because the next scheduled time came first.`;
   const run = findRun(job, incomplete);
   const cause =
     result === 'lost' && run
       ? `${run.pod} (pid ${run.pid}) got its lock at ${formatTime(run.startedAt)}, and then has crashed, was frozen or stopped, or has lost the lock.`
       : `The reason: ${explainCause(job, incomplete)}`;
-  const reason =
-    record && currentScheduleOf(record).catchesUpAll ? '`catchUp` has given it up' : 'a later scheduled time has come';
+  const reason = currentScheduleOf(record).catchesUpAll ? '`catchUp` has given up' : 'a later scheduled time has come';
   return `The run of ${name} at ${formatTime(scheduledAt)} was not completed. ${cause}${describeOtherCalls(job, incomplete, false)} It does not start again, because ${reason}.`;
 }
 

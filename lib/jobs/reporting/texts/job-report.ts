@@ -4,7 +4,7 @@ import { HANGING_ADVICE } from '../../hanging-advice.js';
 import type { ReportedJob } from '../job-attention.js';
 import type { JobStatus } from '../job-status.js';
 import { isUnknown } from '../run-situation.js';
-import { adviseOnIncomplete } from './incomplete-run-advice.js';
+import { adviseOnIncomplete, linkTo } from './advice.js';
 import { describeFirstTime, describeRuns, explainIncomplete } from './incomplete-runs.js';
 import { explainOverdue } from './overdue-jobs.js';
 
@@ -41,6 +41,6 @@ export function describeHangingRun({ name, hanging, runs }: JobStatus): string |
   const place = run ? ` on ${run.pod} (pid ${run.pid})` : '';
   return (
     `The run of ${name} that started at ${formatTime(hanging.startedAt)}${place} has not ended after ${formatCompactDuration(hanging.runningMs)}, ` +
-    `although its recent runs took at most ${formatCompactDuration(hanging.usualMs)}. Find out what it waits for. ${HANGING_ADVICE}`
+    `although its recent runs took at most ${formatCompactDuration(hanging.usualMs)}. ${HANGING_ADVICE}${linkTo('lockjobhanging')}`
   );
 }

@@ -3,9 +3,9 @@ import { HANGING_ADVICE } from '../../hanging-advice.js';
 import { OVERDUE_GRACE_MS } from '../../schedule/job-periods.js';
 import type { ReportedJob } from '../job-attention.js';
 import type { JobRun } from '../job-status.js';
-import { adviseOnRemoval, CLI, commandFor } from './advised-commands.js';
-import { adviseOnIncomplete } from './incomplete-run-advice.js';
+import { advise, adviseOnIncomplete, CLI, linkTo } from './advice.js';
 import { describeError, describeFirstTime, explainIncomplete } from './incomplete-runs.js';
+import { spanAt } from '../../record/span.js';
 
 /* Why a job has had no success for too long, and that it has one again. */
 
@@ -24,17 +24,18 @@ export function explainOverdue(job: ReportedJob, flags: string): string {
 }
 
 function describeLastRun(job: ReportedJob, flags: string): string {
-  const { name, hasJob } = job;
   const [run] = job.runs;
-  const advice = hasJob
-    ? `This instance has the job, and starts it at its next time if its key is free. \`${CLI} ls${flags}\` shows which process holds a key.`
-    : `${adviseOnRemoval(commandFor(name, flags))} Otherwise, start an instance that has it.`;
-  if (!run) return `It has never started. ${advice}`;
-  const lastRun = `The last run ${describeStartAndEnd(job, run)}`;
-  if (run.result !== 'running') return `${lastRun} ${advice}`;
-  // A run that has only just started is not the reason why the job is overdue.
-  const mayHang = (job.runningMs ?? Infinity) >= OVERDUE_GRACE_MS;
-  return `${describeEarlierFailure(job)}${lastRun} ${mayHang ? HANGING_ADVICE : 'If it succeeds, the job is no longer overdue.'}`;
+  const lastRun = run ? `The last run ${describeStartAndEnd(job, run)}` : 'It has never started.';
+  if (run?.result === 'running') {
+    // A run that has only just started is not the reason why the job is overdue.
+    const mayHang = (job.runningMs ?? Infinity) >= OVERDUE_GRACE_MS;
+    const advice = mayHang
+      ? HANGING_ADVICE + linkTo('lockjobhanging')
+      : 'If it succeeds, the job is no longer overdue.';
+    return `${describeEarlierFailure(job)}${lastRun} ${advice}`;
+  }
+  if (!job.hasJob) return lastRun + advise('unattended', job.name, spanAt(0), flags);
+  return `${lastRun} This instance has the job, and starts it at its next time if its key is free, which \`${CLI} ls${flags}\` shows.${linkTo('lockjoboverdue')}`;
 }
 
 /** A job that keeps failing can become overdue just after another run has started. Ends with a space, or is empty. */

@@ -12,7 +12,7 @@ import { findNotDoneSpans, findOutcomes } from '../../record/past-runs.js';
 import { findFailedRun, findRangeRetriesUnderWay, findRemainingSpans } from '../../record/range-retries.js';
 import { overlaps, spanAt, within, type Span } from '../../record/span.js';
 import type { WatchedJob } from '../job-attention.js';
-import { adviseOnTimes, commandFor } from './advised-commands.js';
+import { advise, commandFor, linkTo } from './advice.js';
 
 /* The reports about the retry of a range. */
 
@@ -27,29 +27,22 @@ export function describeRangeRetryEnd(
   flags: string,
 ): string {
   const subject = describeRangeRetry(name, retry);
-  const list = `\`${commandFor(name, flags)}\` lists the runs that are left.`;
-  if (end.reason === 'failure') {
-    const result = end.run.state === 'failed' ? 'has failed' : 'could not begin or was interrupted';
-    const goal = end.run.time > retry.last ? 'continue with the range' : 'repeat it and continue with the others';
-    const delayed = findRemainingSpans(record, retry)
-      .filter(({ first }) => first > retry.last)
-      .map((span) => ` For the regular runs that it has delayed, ${adviseOnTimes(name, span, true, flags)}.`)
-      .join('');
-    return (
-      `${subject} has stopped, because the run for ${formatTime(new Date(end.run.time))} ${result}. Check what that run has done. ` +
-      `To ${goal}, ${adviseOnTimes(name, retry, true, flags)}.${delayed} ${list}`
-    );
+  const link = linkTo('the-retry-of-a-range-has-stopped');
+  const remaining = findRemainingSpans(record, retry);
+  switch (end.reason) {
+    case 'failure': {
+      const result = end.run.state === 'failed' ? 'has failed' : 'could not begin or was interrupted';
+      // The regular runs that it has delayed lie after its range.
+      const rest = { first: retry.first, last: Math.max(retry.last, ...remaining.map(({ last }) => last)) };
+      return `${subject} has stopped, because the run for ${formatTime(new Date(end.run.time))} ${result}.${advise('retry', name, rest, flags)}`;
+    }
+    case 'full list':
+      return `${subject} has stopped, because later runs that are not done are about to push it out of the list. It has not completed the runs ${remaining.map(describeSpan).join(' and ')}.${link}`;
+    case 'other schedule':
+      return `${subject} has stopped, because the job has another schedule now (${currentScheduleOf(record).text}).${link}`;
+    case 'completed':
+      return `${subject} has ended without a failure.${describeOpenOmissions(record, retry)}`;
   }
-  if (end.reason === 'full list') {
-    const rest = findRemainingSpans(record, retry).map(describeSpan).join(' and ');
-    return (
-      `${subject} has stopped, because later runs that are not done are about to push it out of the list. ` +
-      `It has not completed the runs ${rest}. Keep these times, because the list may drop them. ${list}`
-    );
-  }
-  if (end.reason === 'other schedule')
-    return `${subject} has stopped, because the job has another schedule now (${currentScheduleOf(record).text}). ${list}`;
-  return `${subject} has ended without a failure.${describeOpenOmissions(record, retry)}`;
 }
 
 /** Returns a report for each range retry that is under way, and for the last one if its failure is still open. */

@@ -4,7 +4,7 @@ import { findNextCatchUp } from '../../planning/job-planner.js';
 import { currentScheduleOf, findTime, START_GRACE_MS } from '../../record/job-record.js';
 import { asLost } from '../../record/time-entry.js';
 import type { WatchedJob } from '../job-attention.js';
-import { commandFor, resolveCommand } from './advised-commands.js';
+import { commandFor, linkTo, resolveCommand } from './advice.js';
 import { describeBacklog } from './backlog.js';
 
 /*
@@ -25,11 +25,7 @@ export function describeStartAfterRelease(job: WatchedJob, time: Date, now: numb
   const resolve = resolveCommand(job, next, flags);
   if (paused)
     return `${subject} After the release, run ${resolve}, or \`catchUp\` can ${start} when you resume the job.`;
-  return (
-    `${subject} After a release, \`catchUp\` can ${start} within seconds, while the first attempt is still working. ` +
-    `To prevent that, run \`${commandFor(name, flags)} --pause\` before the release. After it, run ${resolve}. ` +
-    'Follow the advice in its answer, if it has any, and then run `--resume`.'
-  );
+  return `${subject} After a release, \`catchUp\` can ${start} within seconds, while the first attempt is still working. To prevent that, first run \`${commandFor(name, flags)} --pause\`.${linkTo('stop-a-running-job')}`;
 }
 
 /** Returns why the run for this time can't be resolved. Undefined if no such run is known, or it is completed. */
@@ -49,16 +45,11 @@ export function explainUnresolvedRun({ record, runs }: WatchedJob, time: Date, n
  * Begins with a space, or is empty.
  * @param last the latest time that the operator wants to resolve
  */
-export function describeUnrecordedTimes(job: WatchedJob, last: Date, now: number, flags: string): string {
+export function describeUnrecordedTimes(job: WatchedJob, last: Date, now: number): string {
   const { nextAt = Infinity, catchesUpAll } = currentScheduleOf(job.record);
   const dueUntil = Math.min(now - START_GRACE_MS, Number(job.paused?.since ?? Infinity));
   if (!catchesUpAll || nextAt >= Math.min(Number(last), dueUntil)) return '';
-  const pause = job.paused ? '' : `run \`${commandFor(job.name, flags)} --pause\`, `;
-  return (
-    ` No instance has recorded a scheduled time after ${formatTime(new Date(nextAt))} yet, so no later run is resolved. ` +
-    `To resolve such runs before they start, ${pause}start an instance, repeat this command, and then run \`--resume\`. ` +
-    'The times in the pause are not caught up.'
-  );
+  return ` No instance has recorded a scheduled time after ${formatTime(new Date(nextAt))} yet, so no later run is resolved.${linkTo('resolve-the-runs-of-a-downtime')}`;
 }
 
 /** Names the runs that are left after `--resolve`. Begins with a space, or is empty. */

@@ -1,5 +1,5 @@
 import { formatTime } from '../../../common/errors.js';
-import { commandFor } from './advised-commands.js';
+import { commandFor } from './advice.js';
 
 /* The warnings about instances that run one job with different schedules or time zones. */
 

@@ -1,0 +1,94 @@
+import { advise, adviseOnTimes, CLI, linkTo } from './advice.js';
+import { explainEarlierRun } from './incomplete-runs.js';
+import { findOpenRanges, joinMisses, withListedEnd, type Miss } from '../range-groups.js';
+import { formatTime } from '../../../common/errors.js';
+import { START_GRACE_MS } from '../../record/job-record.js';
+import type { NotDoneSpan } from '../../record/outcomes.js';
+import { contains, spanAt, type Span } from '../../record/span.js';
+import type { WatchedJob } from '../job-attention.js';
+import { toNotDoneRange, type NotDoneRange } from '../not-done.js';
+import { situationOfTimes } from '../run-situation.js';
+import { spanOf, type IncompleteRun } from '../../planning/incomplete-run.js';
+
+/* The reports about earlier times that are not done. */
+
+/** Returns the scheduled time of one run, or the number and both ends of several. */
+export function describeRange({ first, last, count, hasMore }: NotDoneRange): string {
+  if (Number(first) === Number(last)) return `the run for ${formatTime(first)}`;
+  if (count !== undefined)
+    return `${hasMore ? 'more than ' : ''}${count} runs from ${formatTime(first)} to ${formatTime(last)}`;
+  // Scheduled times are whole seconds, so any other end lies beside a time that has left the range.
+  const start = first.getUTCMilliseconds() === 0 ? 'from' : 'after';
+  const end = last.getUTCMilliseconds() === 999 ? `before ${formatTime(new Date(Number(last) + 1))}` : undefined;
+  return `the runs ${start} ${formatTime(first)} ${end ? `and ${end}` : `up to ${formatTime(last)}`}`;
+}
+
+export function describeEarlierRun(job: WatchedJob, run: IncompleteRun, flags: string): string {
+  const situation = run.resolveOnly ? 'resolve only' : 'retry';
+  return explainEarlierRun(job, run) + advise(situation, job.name, spanOf(run), flags);
+}
+
+export function describeNotDoneTimes(job: WatchedJob, spans: readonly NotDoneSpan[], flags: string): string {
+  const results = spans.map(toNotDoneRange).map((range) => {
+    const subject = describeRange(range).replace(/^./, (letter) => letter.toUpperCase());
+    return `${subject} ${range.count === 1 ? 'has' : 'have'} the result \`${range.result}\`.`;
+  });
+  return `Some scheduled runs of ${job.name} are not done. ${results.join(' ')}${adviseOnRanges(job, spans, flags)}`;
+}
+
+/** For missed times before the latest one. */
+export function describeMissedTimes(job: WatchedJob, span: Span, flags: string): string {
+  const entry = job.record.times.find(({ time }) => contains(span, spanAt(time)));
+  const cause = entry?.type === 'unstarted' ? entry.cause : undefined;
+  const run = { scheduledAt: new Date(span.first), result: 'missed', attempts: 0, ...(cause && { cause }) } as const;
+  if (span.first === span.last) return explainEarlierRun(job, run) + adviseOnTimes(job, span, flags);
+  return `${explainEarlierRun(job, run)} The same applies to each scheduled time from ${formatRange(span)}.${adviseOnTimes(job, withListedEnd(job, span), flags)}`;
+}
+
+export function describeLeftTimes(job: WatchedJob, span: Span, schedule: string, flags: string): string {
+  const previous = `its previous schedule (${schedule})`;
+  const times =
+    span.first === span.last
+      ? `The run for ${formatRange(span)} of ${previous} has not started, and this instance does not catch it up.`
+      : `The times of ${previous} from ${formatRange(span)} have had no run, and this instance does not catch them up.`;
+  return `The schedule of ${job.name} has changed. ${times}${adviseOnTimes(job, span, flags)}`;
+}
+
+/** Returns one report for times that several jobs have missed, as after a downtime. */
+export function describeMissedJobs(misses: readonly Miss[], flags: string): string {
+  const entries = joinMisses(misses).map((miss) => `${miss.job.name} (${formatRange(miss)})`);
+  const urgent = new Set(misses.filter(({ job }) => job.needsAction).map(({ job }) => job.name));
+  const outlook = misses.every(({ startsAgain }) => startsAgain)
+    ? '`catchUp` starts them again.'
+    : 'They continue with their next times, but not every missed time gets a run.';
+  const advice =
+    urgent.size > 0
+      ? `Run \`${CLI} jobs${flags}\` to see the cause, and what to do about ${[...urgent].join(', ')}.`
+      : `${outlook} \`${CLI} jobs${flags}\` shows their runs.`;
+  return `These jobs have missed scheduled times: ${entries.join(', ')}. ${advice}${linkTo('runs-are-not-done')}`;
+}
+
+/** For an operator who looks at all times of a job that are not done. */
+export function adviseOnList(job: WatchedJob, now: number, flags: string): string {
+  const { nextAt, incomplete } = job;
+  const open = findOpenRanges(job, now);
+  // If the incomplete run is the only one, its own report has said all.
+  const isReported = open.every(({ first, last }) => first === last && first === Number(incomplete?.scheduledAt));
+  // Only an instance can calculate the times of a schedule.
+  const isCut = nextAt !== undefined && Number(nextAt) + START_GRACE_MS < now;
+  const limit = isCut
+    ? `Scheduled times after ${formatTime(nextAt)} are listed once an instance has the job again.`
+    : '';
+  return (limit + (isReported ? '' : adviseOnRanges(job, open, flags))).trim();
+}
+
+/** One retry covers all ranges that it can start. Each of the others needs a look of its own, so the oldest comes first. */
+function adviseOnRanges(job: WatchedJob, spans: readonly Span[], flags: string): string {
+  const retryable = spans.filter((span) => situationOfTimes(job, span) === 'retry');
+  const span = retryable.length > 0 ? { first: retryable[0]!.first, last: retryable.at(-1)!.last } : spans[0]!;
+  return adviseOnTimes(job, span, flags);
+}
+
+function formatRange({ first, last }: Span): string {
+  return [...new Set([first, last])].map((time) => formatTime(new Date(time))).join(' to ');
+}
