@@ -74,6 +74,10 @@ export function givenUpSpansOf({ ledger }: JobRecord): readonly OpenSpan[] {
   return ledger?.open ?? [];
 }
 
+export function hasGivenUpTimes(record: JobRecord, span: Span): boolean {
+  return givenUpSpansOf(record).some((each) => overlaps(each, span));
+}
+
 /** With `times: 'all'`: returns spans that `catchUp` leaves out of a backlog, because they are closed. */
 export function closedSpansOf({ ledger }: JobRecord): readonly Span[] {
   return ledger?.closed ?? [];

@@ -3,6 +3,7 @@ import type { IncompleteRun } from '../planning/incomplete-run.js';
 import { findCurrentSchedule } from '../record/job-record.js';
 import { spanAt, type Span } from '../record/span.js';
 import { MOST_OUTCOME_SPANS } from '../record/outcomes.js';
+import { hasGivenUpTimes } from '../record/past-runs.js';
 import type { WatchedJob } from './job-attention.js';
 import { hasOtherReport, isMissed } from './job-problems.js';
 import type { EarlierRun, Finding, Problem, UnnamedRange } from './job-problems.js';
@@ -42,8 +43,8 @@ export class LoggedProblems {
     );
     // A range names only the times that no warning about a single run names, including those of this check.
     return problems.flatMap((each): Problem[] => {
-      if (each.kind === 'unnamed range') return mayNameMisses ? this.#noteRange(finding, each) : [];
-      return news.includes(each) ? [each] : [];
+      if (each.kind !== 'unnamed range') return news.includes(each) ? [each] : [];
+      return mayNameMisses || hasGivenUpTimes(finding.record, each.span) ? this.#noteRange(finding, each) : [];
     });
   }
 

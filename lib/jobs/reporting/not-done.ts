@@ -64,10 +64,8 @@ export function findMissedTimes(record: JobRecord, events: JobEvents): MissedTim
     return [{ result: outcome, scheduledAt: new Date(first), ...(next < Infinity && { until: new Date(until) }) }];
   });
   const gaps = record.outcomes?.keptFrom ? [] : findGapsBefore(known[0]?.first ?? Infinity, events);
-  const older = gaps.map(({ first, last }): MissedTimes => ({
-    result: 'missed',
-    scheduledAt: new Date(first),
-    until: new Date(last + 1),
-  }));
+  const older = gaps
+    .filter(({ first }) => first > shownFrom)
+    .map(({ result, first, last }) => ({ result, scheduledAt: new Date(first), until: new Date(last + 1) }));
   return [...older, ...missed].reverse();
 }

@@ -1,5 +1,6 @@
 import { isSameSchedule, scheduleIdOf } from '../record/job-record.js';
 import type { NotDoneSpan } from '../record/outcomes.js';
+import { hasGivenUpTimes } from '../record/past-runs.js';
 import { spanAt } from '../record/span.js';
 import type { WatchedJob } from './job-attention.js';
 import { isMissed, isRunning, needsAdvice, type Finding, type OpenRun, type Problem } from './job-problems.js';
@@ -69,9 +70,9 @@ function toRangeWarnings({ job, record, checked }: Finding, spans: readonly NotD
       const previous = record.schedules.find(
         (each) => scheduleIdOf(each) === span.schedule && !isSameSchedule(each, checked!.own),
       );
-      return previous
-        ? { job, isRange: true, text: describeLeftTimes(job, span, previous.text, flags) }
-        : { job, missed: { ...span, startsAgain: false }, text: describeMissedTimes(job, span, flags) };
+      if (previous) return { job, isRange: true, text: describeLeftTimes(job, span, previous.text, flags) };
+      const missed = hasGivenUpTimes(record, span) ? undefined : { ...span, startsAgain: false };
+      return { job, missed, text: describeMissedTimes(job, span, flags) };
     });
   const others = spans.filter(({ outcome }) => outcome !== 'missed');
   if (others.length === 0) return misses;

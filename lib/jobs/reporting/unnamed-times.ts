@@ -5,7 +5,7 @@ import { currentScheduleOf, findCurrentSchedule, scheduleIdOf, type JobRecord } 
 import { spanAt, subtract, type Span } from '../record/span.js';
 import { toCountedSpan } from '../record/outcome-transitions.js';
 import { isNotDone, type NotDoneSpan, type OutcomeSpan } from '../record/outcomes.js';
-import { findOutcomes } from '../record/past-runs.js';
+import { findOutcomes, hasGivenUpTimes } from '../record/past-runs.js';
 import { findDelayedSpans, findRangeRetriesUnderWay } from '../record/range-retries.js';
 
 /* Which of the times that are not done still need a warning. */
@@ -25,12 +25,9 @@ export function findUnnamedSpans(job: CheckedJob): NotDoneSpan[] {
   const all = findOutcomes(job.record).filter(({ outcome }) => outcome !== 'empty');
   return all
     .filter(isNotDone)
+    .filter((span) => !span.isNamed && !isOfFirstDeployment(job, span, all))
     .filter(
-      (span) =>
-        !span.isNamed &&
-        !isOrdinaryOverlap(job, span) &&
-        !isOfFirstDeployment(job, span, all) &&
-        !waitsForItsEnd(job, span, all),
+      (span) => isGivenUpRange(job, span, all) || !(isOrdinaryOverlap(job, span) || waitsForItsEnd(job, span, all)),
     )
     .flatMap((span) =>
       subtract(span, [...findTimesWithOwnReport(job, span), { first: findLimit(job, span), last: Infinity }]),
@@ -49,6 +46,11 @@ export function withoutNamedTimes(
   return subtract(span, named).flatMap((part) =>
     part.count === undefined ? (toCountedSpan(record, own, part) ?? []) : part,
   );
+}
+
+/** No later run covers the times that `catchUp` has given up without a run, so they are named once their range has ended. */
+function isGivenUpRange({ record }: CheckedJob, span: NotDoneSpan, all: readonly OutcomeSpan[]): boolean {
+  return span.outcome !== 'failed' && span.outcome !== 'lost' && span !== all.at(-1) && hasGivenUpTimes(record, span);
 }
 
 /** The warning about overlapping runs is enough for these times, because the next run follows within minutes. */

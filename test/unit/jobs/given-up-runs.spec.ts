@@ -200,7 +200,7 @@ describe("With `times: 'all'`", () => {
 });
 
 describe('The command in a report', () => {
-  const follow = (report: string) => command(.../--resolve --at [\w:./-]+/.exec(report)![0].split(' '));
+  const follow = (report: string) => command('--resolve', .../--at [\w:./-]+/.exec(report)![0].split(' '));
 
   it('resolves its own run, although the report has moved on to other ones', async () => {
     failing = [5];
@@ -220,7 +220,7 @@ describe('The command in a report', () => {
     await passUntil(at(8.5));
     expect(await givenUp()).toEqual(['0 to 6: 7']);
     const { text: report } = await command();
-    expect(report).toContain(`--resolve --at ${at(0).toISOString()}/${at(6).toISOString()}`);
+    expect(report).toContain(`--at ${at(0).toISOString()}/${at(6).toISOString()}`);
     // The report as it was while the range had one run less.
     await follow(report.replaceAll(`/${at(6).toISOString()}`, `/${at(5).toISOString()}`));
     await pass(70_000);

@@ -90,7 +90,7 @@ describe('The times that are not done', () => {
     failing = ['03:00', '05:00'];
     await deploy(HOURLY, { catchUp: { within: '1h', times: 'all', attempts: 1 } });
     await passUntil(at('06:05'));
-    expect(await command()).toMatch(/To complete them, run .* --at \S+T03:00:00.000Z\/\S+T05:00:00.000Z/);
+    expect(await command()).toMatch(/if work is left, run .* --at \S+T03:00:00.000Z\/\S+T05:00:00.000Z/);
   });
 
   it('outlast the history, and end with --resolve', async () => {

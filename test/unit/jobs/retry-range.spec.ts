@@ -86,9 +86,10 @@ describe('The retry of a range', () => {
     expect(started).toEqual(hours(1, 5));
   });
 
-  it('is advised by the warning that frequent jobs share', async () => {
+  it('is advised by the command in the warning that frequent jobs share', async () => {
     await returnAt(5.2 / 60, { schedule: '* * * * *' });
-    await follow(world.linesWith('These jobs have missed')[0]!);
+    expect(world.linesWith('These jobs have missed')[0]).toContain('`npx nestjs-fenced-lock jobs`');
+    await follow(await command());
     await pass(10_000);
     expect(started).toEqual(hours(1, 5).map((minute) => minute / 60));
   });
@@ -403,10 +404,7 @@ describe('An instance that starts during the retry of a range', () => {
   const ALL = { options: { catchUp: { within: '1h', times: 'all' } } } as const;
   const advisedRanges = () => world.lines.join().match(/--retry --at \S+/g);
 
-  it.each([
-    { last: 7, advice: null },
-    { last: 4, advice: [`--retry --at ${range(5, 7)}`] },
-  ])('advises only the runs that are given up after $last', async ({ last, advice }) => {
+  it.each([7, 4])('does not name again the runs that were given up, if the retry ends with %i', async (last) => {
     const first = await returnAt(8.5, ALL);
     await first.stop();
     await retry(1, last);
@@ -414,7 +412,7 @@ describe('An instance that starts during the retry of a range', () => {
     durationMs = 5000;
     await deploy(ALL);
     await pass(120_000);
-    expect([started, advisedRanges()]).toEqual([[8, ...hours(1, last)], advice]);
+    expect([started, advisedRanges()]).toEqual([[8, ...hours(1, last)], null]);
   });
 
   it('does not advise the missed runs that were requested during the downtime', async () => {

@@ -203,7 +203,7 @@ describe('Runs that could not be recorded before their instance stopped', () => 
     await start(options);
     await goTo(94);
     const reports = [world.linesWith(PHRASES.givenUp).join(), await command()];
-    expect(reports).toEqual([expect.stringContaining('your own data'), expect.stringContaining('--retry --at <time>')]);
+    expect(reports).toEqual([expect.stringContaining('your own data'), expect.stringContaining('your own data')]);
     expect(reports.join()).not.toMatch(/--if-incomplete|have not started/);
     await command(.../--resolve --at [^`]+/.exec(reports[1]!)![0].split(' '));
     expect([await notDone(), billed]).toEqual([[], [0, 10, 20, 30, 40, 50, 60, 70, 80, 90]]);

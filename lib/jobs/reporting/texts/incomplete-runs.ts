@@ -5,6 +5,7 @@ import { beginsAfterClosedRun, spanOf, type IncompleteRun } from '../../planning
 import { currentScheduleOf } from '../../record/job-record.js';
 import { hasUnknownTimes } from '../../record/past-runs.js';
 import type { ReportedJob, WatchedJob } from '../job-attention.js';
+import { isUnattended } from '../job-status.js';
 import { findOpenCalls } from '../open-calls.js';
 import { findRun, isLoopInterrupted } from '../run-situation.js';
 
@@ -39,7 +40,8 @@ export function explainIncomplete(job: ReportedJob): string {
     return 'it is delayed, because the lock store was unavailable or slow, or an instance was busy. An instance keeps trying to start it.';
   if (job.interruptions)
     return `shutdowns have interrupted it ${job.interruptions} times, and \`catchUp\` keeps repeating it. A start that could not be recorded counts too. The job itself may cause these restarts, for example by exceeding a memory limit of PM2 or Kubernetes.`;
-  const cause = explainCause(job, incomplete!) + describeOtherCalls(job, incomplete!, hasUnnamedCalls);
+  const absence = isUnattended(job) ? ' No instance has had the job since.' : '';
+  const cause = explainCause(job, incomplete!) + describeOtherCalls(job, incomplete!, hasUnnamedCalls) + absence;
   if (blockedBy) return `${cause} ${OBSTACLES[blockedBy]}`;
   if (job.hasUnreachedCalls)
     return `${cause} The retry has left out calls that the job does not make any more, or whose result is unknown.`;

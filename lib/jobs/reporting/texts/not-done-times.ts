@@ -4,6 +4,7 @@ import { findOpenRanges, joinMisses, withListedEnd, type Miss } from '../range-g
 import { formatTime } from '../../../common/errors.js';
 import { START_GRACE_MS } from '../../record/job-record.js';
 import type { NotDoneSpan } from '../../record/outcomes.js';
+import { hasGivenUpTimes } from '../../record/past-runs.js';
 import { contains, spanAt, type Span } from '../../record/span.js';
 import type { WatchedJob } from '../job-attention.js';
 import { toNotDoneRange, type NotDoneRange } from '../not-done.js';
@@ -33,7 +34,8 @@ export function describeNotDoneTimes(job: WatchedJob, spans: readonly NotDoneSpa
     const subject = describeRange(range).replace(/^./, (letter) => letter.toUpperCase());
     return `${subject} ${range.count === 1 ? 'has' : 'have'} the result \`${range.result}\`.`;
   });
-  return `Some scheduled runs of ${job.name} are not done. ${results.join(' ')}${adviseOnRanges(job, spans, flags)}`;
+  const givenUp = spans.every((span) => hasGivenUpTimes(job.record, span)) ? ' `catchUp` has given up.' : '';
+  return `Some scheduled runs of ${job.name} are not done. ${results.join(' ')}${givenUp}${adviseOnRanges(job, spans, flags)}`;
 }
 
 /** For missed times before the latest one. */

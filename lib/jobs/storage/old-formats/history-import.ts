@@ -108,13 +108,16 @@ function importEvents(all: JobEvents, record: JobRecord, known: readonly Schedul
 }
 
 /** Releases without outcomes show missed times only as gaps between their runs. Returns those before `limit`. */
-export function findGapsBefore(limit: number, events: JobEvents): Span[] {
+export function findGapsBefore(limit: number, events: JobEvents): (Span & { result: 'skipped' | 'missed' })[] {
   const steps = events.filter(({ type, wasOff }) => type !== 'scheduled' || wasOff);
   return steps.flatMap(({ type, run, schedule }, index) => {
-    const previous = steps[index - 1];
-    if (type !== 'running' || !previous?.run || previous.schedule !== schedule) return [];
-    const [first, until] = [previous.nextAt ?? Infinity, run?.scheduledAt ?? 0];
-    return first < until && until <= limit ? { first, last: until - 1 } : [];
+    const [start, end, until = Infinity] = [steps[index - 2], steps[index - 1], run?.scheduledAt];
+    if (type !== 'running' || until > limit || !end?.run || end.schedule !== schedule) return [];
+    const afterEnd = Math.min(end.nextAt ?? Infinity, until);
+    const afterStart = (start?.run?.token === end.run.token && start.nextAt) || afterEnd;
+    const skipped = { result: 'skipped', first: afterStart, last: afterEnd - 1 } as const;
+    const missed = { result: 'missed', first: afterEnd, last: until - 1 } as const;
+    return [skipped, missed].filter(({ first, last }) => first <= last);
   });
 }
 

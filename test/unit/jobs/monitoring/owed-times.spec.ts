@@ -153,12 +153,12 @@ describe('A time that was missed before a deployment', () => {
     ]);
   });
 
-  it('has the same first time in each warning, if the deployment interrupts a backlog', async () => {
+  it('is the first time in the warning, if the deployment interrupts a backlog', async () => {
     await interruptBacklog(4);
     await start(job(ALL_TIMES, '0 2 1 * *'));
     await pass(10_000);
-    const advised = world.lines.slice(-2).map((line) => /--at (\S+) --if-incomplete`/.exec(line)?.[1]);
-    expect([started, advised]).toEqual([[DUE], Array(2).fill('2030-01-01T04:00:00.000Z')]);
+    const advised = world.lines.slice(-1).map((line) => /--at (\S+) --if-incomplete`/.exec(line)?.[1]);
+    expect([started, advised]).toEqual([[DUE], ['2030-01-01T04:00:00.000Z']]);
   });
 });
 
