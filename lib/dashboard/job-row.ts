@@ -92,6 +92,7 @@ function isResolveOnly({ incomplete, record }: ReportedJob): boolean {
 
 /** The first command that the report advises in each situation. In the others, waiting or a look at the data helps. */
 const ADVISED_ACTIONS: Partial<Record<RunSituation, JobRow['advisedAction']>> = {
+  'behind a hanging attempt': 'resolve',
   blocked: 'resolve',
   unattended: 'forget',
   'failed repetition': 'resolve',

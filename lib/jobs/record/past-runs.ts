@@ -53,7 +53,7 @@ export function findOutcomes(record: JobRecord): OutcomeSpan[] {
   if (!keepsOutcomes(record)) return [];
   const stored = record.outcomes?.spans ?? [];
   const recent = toEntrySpans(record, record.times, 0).map((span): OutcomeSpan => {
-    const outcome = findFinalOutcome(record, span.first);
+    const outcome = isNotDone(span) && findFinalOutcome(record, span.first);
     return outcome ? { ...spanAt(span.first), outcome } : span;
   });
   // The ledger reaches further back. A summary is no range of the list, because it can be resolved only as a whole.

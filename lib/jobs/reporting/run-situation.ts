@@ -15,7 +15,9 @@ export type RunSituation =
   | 'restarting'
   /** It was skipped for a long run, which has succeeded since. */
   | 'harmless'
-  /** It should start again, and an instance has recorded why it does not. */
+  /** It should start again, but an earlier attempt has lost its lock and has not returned. */
+  | 'behind a hanging attempt'
+  /** It should start again, and an instance has recorded another reason why it does not. */
   | 'blocked'
   /** No instance may have the job any more. */
   | 'unattended'
@@ -41,7 +43,7 @@ export function situationOfRun(job: ReportedJob): RunSituation {
   if (run.retry === 'delayed') return 'under way';
   if (job.interruptions) return 'restarting';
   if (run.harmless && !overdue) return 'harmless';
-  if (run.blockedBy) return 'blocked';
+  if (run.blockedBy) return run.blockedBy === 'hanging' ? 'behind a hanging attempt' : 'blocked';
   if (isUnattended(job)) return 'unattended';
   if (isInRetriedRange(job)) return 'in a retried range';
   if (run.retry && hasJob) return 'under way';

@@ -2,10 +2,10 @@ import { LONGEST_FREQUENT_PERIOD_MS } from '../schedule/job-periods.js';
 import type { JobSchedule } from '../job.js';
 import { findLeftEntries, findRetry, latestEntry } from '../planning/incomplete-run.js';
 import { currentScheduleOf, findCurrentSchedule, scheduleIdOf, type JobRecord } from '../record/job-record.js';
-import { spanAt, subtract, type Span } from '../record/span.js';
+import { overlaps, spanAt, subtract, type Span } from '../record/span.js';
 import { toCountedSpan } from '../record/outcome-transitions.js';
 import { isNotDone, type NotDoneSpan, type OutcomeSpan } from '../record/outcomes.js';
-import { findOutcomes, hasGivenUpTimes } from '../record/past-runs.js';
+import { findOutcomes, givenUpSpansOf, hasGivenUpTimes } from '../record/past-runs.js';
 import { findDelayedSpans, findRangeRetriesUnderWay } from '../record/range-retries.js';
 
 /* Which of the times that are not done still need a warning. */
@@ -106,6 +106,9 @@ function findLimit({ record, own, isFrequent, settledBefore, now }: CheckedJob, 
     const left = findLeftEntries(record, own, now).findLast(({ schedule }) => schedule === span.schedule);
     return Math.max(settledBefore, (left?.time ?? 0) + 1);
   }
+  // While a job is off, its backlog is given up without being settled.
+  const givenUp = givenUpSpansOf(record).findLast((each) => overlaps(each, span));
+  if (givenUp && givenUp.last > settledBefore) return givenUp.last + 1;
   // The latest time of a rare job has a warning of its own, because it needs a person.
   const latest = latestEntry(record, now);
   return isFrequent && latest?.time === settledBefore && latest.executions === 0 ? settledBefore + 1 : settledBefore;

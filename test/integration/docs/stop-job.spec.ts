@@ -59,9 +59,7 @@ describe('The steps of the runbook stop a running job for good', () => {
 describe('`release` of the key of a running job', () => {
   it('warns that `catchUp` starts the run again', async () => {
     const minutes = await startBilling({ catchUp: '12h' });
-    expect(await run(['release', 'job:billing'])).toMatch(
-      /can start it again.*--pause.*--resolve --at 2030-01-01T03:00/,
-    );
+    expect(await run(['release', 'job:billing'])).toMatch(/can start it again.*--pause.*#stop-a-running-job/);
     await pass(10_000);
     expect(minutes).toEqual([0, 0]);
   });

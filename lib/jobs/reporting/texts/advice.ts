@@ -19,6 +19,10 @@ export const ADVICE: Record<RunSituation, Advice | undefined> = {
   harmless: ['runs-are-not-done', () => 'That run has succeeded since, so nothing has to be done.'],
   'replaced soon': ['runs-are-not-done', () => 'This run is not repeated, but the next one is due within minutes.'],
   restarting: ['a-shutdown-has-interrupted-a-run', ({ pause }) => `If it still does, run ${pause}, and fix the cause.`],
+  'behind a hanging attempt': [
+    'a-run-does-not-start',
+    () => 'Restart its process, unless another instance starts the run within a minute.',
+  ],
   blocked: ['a-run-does-not-start', ({ resolve }) => `To give this run up, run ${resolve}.`],
   unattended: [
     'lockjoboverdue',

@@ -95,7 +95,7 @@ describe('After a run has hung past later scheduled times', () => {
     const { starts, addInstance } = await startHungJob();
     await addInstance();
     await passUntil(40_000);
-    expect(await releaseKey()).toMatch(/03:00:30 UTC in its place.*--resolve --at 2030-01-01T03:00:30/);
+    expect(await releaseKey()).toMatch(/03:00:30 UTC in its place.*--pause/);
     await passUntil(59_000);
     expect(starts).toEqual([0, 30]);
   });
@@ -128,9 +128,7 @@ describe('A run that hangs', () => {
     await follow(resumed, '--retry');
     await pass(45_000);
     expect(world.linesWith(PHRASES.hangingAttempt)).toEqual([
-      expect.stringMatching(
-        /completed for \S+ 03:00:30 .*can still start it.*lost their lock: for \S+ 03:00:00 UTC on /,
-      ),
+      expect.stringMatching(/completed for \S+ 03:00:30 .*Restart its process, unless another instance starts/),
     ]);
     await addInstance();
     await pass(4000);

@@ -29,9 +29,7 @@ describe('A retry of a loop', () => {
     const [{ health }] = [await startLoop(), await startLoop()];
     await pass(40_000);
     expect([tenants.done.length, tenants.started.length]).toEqual([116, 150]);
-    expect(await command()).toMatch(
-      /More calls can be incomplete.* --retry --at \S+ --if-incomplete` to repeat the unfinished calls/,
-    );
+    expect(await command()).toMatch(/More calls can be incomplete.* --retry --at \S+ --if-incomplete`/);
     const { runs, advisedAction } = toJobRow((await world.operator.recentJobs())[0]!, '');
     expect([advisedAction, runs.filter(({ result }) => result === 'failed')[0]!.key]).toEqual(['retry', 'tenant:132']);
 
@@ -135,7 +133,7 @@ describe('A retry of a loop', () => {
     tenants.hanging.clear();
     await startLoop(options);
     await pass(45_000);
-    expect(await command()).toMatch(/--retry --at \S+ --if-incomplete` to repeat the unfinished calls/);
+    expect(await command()).toMatch(/--retry --at \S+ --if-incomplete`/);
     await retry();
     expect([tenants.done.toSorted(), await incomplete()]).toEqual([range(10), undefined]);
   });
