@@ -1,8 +1,8 @@
 import { toPrintable } from '../common/printable.js';
 import type { WatchedJob } from '../jobs/reporting/job-attention.js';
 import type { NotDoneRange } from '../jobs/reporting/not-done.js';
-import { adviseOnList } from '../jobs/reporting/texts/not-done-times.js';
 import { alignColumns } from './lock-commands.js';
+import { adviseOnList } from './answers/not-done-list.js';
 
 /** Returns the scheduled times of a job that are not done, and what to do about them. */
 export function formatNotDone(job: WatchedJob, now: number, flags: string): string {

@@ -4,12 +4,12 @@ import { hasNextRun, type WatchedJob } from '../jobs/reporting/job-attention.js'
 import { commandFor, resolveCommand } from '../jobs/reporting/texts/advice.js';
 import { describeKeyCondition } from '../jobs/reporting/texts/incomplete-runs.js';
 import { describeRange } from '../jobs/reporting/texts/not-done-times.js';
-import { describeOmissions } from '../jobs/reporting/texts/range-retries.js';
 import { isUnattended } from '../jobs/reporting/job-status.js';
 import type { LockManager } from '../manager/lock-manager.js';
 import { toDecision, type Outcome } from './job-action.js';
 import type { CliArguments } from './usage.js';
 import { hasOnlyUnknownTimes, outcomeOf } from '../jobs/record/past-runs.js';
+import { describeOmissions } from './answers/range-retries.js';
 
 export async function retryRun(
   locks: LockManager,

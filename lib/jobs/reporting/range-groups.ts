@@ -1,8 +1,6 @@
-import { findStartableSpans } from '../planning/waiting-runs.js';
 import { currentScheduleOf } from '../record/job-record.js';
 import { isDoneOrResolved } from '../record/past-runs.js';
-import { findRangeRetriesUnderWay, hasRetryableRuns } from '../record/range-retries.js';
-import { contains, spanAt, type Span } from '../record/span.js';
+import { contains, type Span } from '../record/span.js';
 import { isWaiting } from '../record/time-entry.js';
 import type { WatchedJob } from './job-attention.js';
 
@@ -41,21 +39,6 @@ export function withListedEnd(job: WatchedJob, span: Span): Span {
   return { first: span.first, last };
 }
 
-/** Returns the listed ranges that need an operator, because no request and no `catchUp` is working on them. */
-export function findOpenRanges(job: WatchedJob, now: number): Span[] {
-  const { record } = job;
-  const runs = [...record.times, ...(record.requests ?? [])];
-  const started = runs
-    .filter(({ state }) => state === 'running' || state === 'waiting')
-    .map(({ time }) => spanAt(time));
-  const underWay = [...started, ...findStartableSpans(record, now)];
-  const isRetried = (span: Span): boolean =>
-    findRangeRetriesUnderWay(record).some((retry) => contains(retry, span)) && hasRetryableRuns(record, span);
-  return spansOf(job).filter(
-    (span) => !isRetried(span) && !underWay.some((each) => contains(each, spanAt(span.first))),
-  );
-}
-
-function spansOf({ notDone = [] }: WatchedJob): Span[] {
+export function spansOf({ notDone = [] }: WatchedJob): Span[] {
   return notDone.map(({ first, last }) => ({ first: Number(first), last: Number(last) }));
 }

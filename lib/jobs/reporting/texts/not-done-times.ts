@@ -1,8 +1,7 @@
 import { advise, adviseOnTimes, CLI, linkTo } from './advice.js';
 import { explainEarlierRun } from './incomplete-runs.js';
-import { findOpenRanges, joinMisses, withListedEnd, type Miss } from '../range-groups.js';
+import { joinMisses, withListedEnd, type Miss } from '../range-groups.js';
 import { formatTime } from '../../../common/errors.js';
-import { START_GRACE_MS } from '../../record/job-record.js';
 import type { NotDoneSpan } from '../../record/outcomes.js';
 import { hasGivenUpTimes } from '../../record/past-runs.js';
 import { contains, spanAt, type Span } from '../../record/span.js';
@@ -70,22 +69,8 @@ export function describeMissedJobs(misses: readonly Miss[], flags: string): stri
   return `These jobs have missed scheduled times: ${entries.join(', ')}. ${advice}${linkTo('runs-are-not-done')}`;
 }
 
-/** For an operator who looks at all times of a job that are not done. */
-export function adviseOnList(job: WatchedJob, now: number, flags: string): string {
-  const { nextAt, incomplete } = job;
-  const open = findOpenRanges(job, now);
-  // If the incomplete run is the only one, its own report has said all.
-  const isReported = open.every(({ first, last }) => first === last && first === Number(incomplete?.scheduledAt));
-  // Only an instance can calculate the times of a schedule.
-  const isCut = nextAt !== undefined && Number(nextAt) + START_GRACE_MS < now;
-  const limit = isCut
-    ? `Scheduled times after ${formatTime(nextAt)} are listed once an instance has the job again.`
-    : '';
-  return (limit + (isReported ? '' : adviseOnRanges(job, open, flags))).trim();
-}
-
 /** One retry covers all ranges that it can start. Each of the others needs a look of its own, so the oldest comes first. */
-function adviseOnRanges(job: WatchedJob, spans: readonly Span[], flags: string): string {
+export function adviseOnRanges(job: WatchedJob, spans: readonly Span[], flags: string): string {
   const retryable = spans.filter((span) => situationOfTimes(job, span) === 'retry');
   const span = retryable.length > 0 ? { first: retryable[0]!.first, last: retryable.at(-1)!.last } : spans[0]!;
   return adviseOnTimes(job, span, flags);

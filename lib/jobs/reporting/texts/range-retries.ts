@@ -2,23 +2,22 @@ import { formatTime } from '../../../common/errors.js';
 import type { RangeRetryEnd } from '../../planning/range-retry-progress.js';
 import {
   currentScheduleOf,
-  isPaused,
   MOST_RANGE_RETRIES,
   scheduleIdOf,
   type JobRecord,
   type RangeRetry,
 } from '../../record/job-record.js';
 import { findNotDoneSpans, findOutcomes } from '../../record/past-runs.js';
-import { findFailedRun, findRangeRetriesUnderWay, findRemainingSpans } from '../../record/range-retries.js';
-import { overlaps, spanAt, within, type Span } from '../../record/span.js';
+import { findRemainingSpans } from '../../record/range-retries.js';
+import { within, type Span } from '../../record/span.js';
 import type { WatchedJob } from '../job-attention.js';
 import { advise, commandFor, linkTo } from './advice.js';
 
 /* The reports about the retry of a range. */
 
-type NamedJob = Pick<WatchedJob, 'name' | 'record'>;
+export type NamedJob = Pick<WatchedJob, 'name' | 'record'>;
 
-const NEEDS_INSTANCE = 'a running instance with the job in its code';
+export const NEEDS_INSTANCE = 'a running instance with the job in its code';
 
 export function describeRangeRetryEnd(
   { name, record }: NamedJob,
@@ -45,25 +44,6 @@ export function describeRangeRetryEnd(
   }
 }
 
-/** Returns a report for each range retry that is under way, and for the last one if its failure is still open. */
-export function describeRangeRetriesOf(job: NamedJob, flags: string): string[] {
-  const { name, record } = job;
-  const underWay = findRangeRetriesUnderWay(record).map(
-    (retry) => `${describeRangeRetry(name, retry)} is under way. ${describeOutlook(record)}`,
-  );
-  const last = record.rangeRetries?.at(-1);
-  // A later request for one of its times can fail too, and that has not stopped a range retry with nothing left.
-  if (!last || findRemainingSpans(record, last).length === 0) return underWay;
-  const run = findFailedRun(record, last);
-  return run ? [...underWay, describeRangeRetryEnd(job, last, { reason: 'failure', run }, flags)] : underWay;
-}
-
-function describeOutlook(record: JobRecord): string {
-  if (isPaused(record)) return 'It continues when you resume the job.';
-  if (currentScheduleOf(record).isOff) return 'It continues when the application enables the job again.';
-  return `Its runs start one after the other, between the regular runs. That needs ${NEEDS_INSTANCE}, which notices the request within a minute.`;
-}
-
 export function describeRangeRetryHandover(name: string, retry: RangeRetry, flags: string): string {
   return (
     `${describeRangeRetry(name, retry)} is not finished, and this instance shuts down. It continues on ${NEEDS_INSTANCE}. ` +
@@ -75,23 +55,8 @@ export function describeFullRangeRetries(oldest: RangeRetry): string {
   return `a job keeps the retries of ${MOST_RANGE_RETRIES} ranges, and the one ${describeSpan(oldest)} is still under way. Wait for its end.`;
 }
 
-/** Returns what a retry of this range does not start, in sentences that each begin with a space. */
-export function describeOmissions(record: JobRecord, range: Span): string {
-  const outcomes = findOutcomes(record).filter((span) => overlaps(span, range));
-  const has = (wanted: string): boolean => outcomes.some(({ outcome }) => outcome === wanted);
-  const closed = [has('done') && 'already completed', has('resolved') && 'marked as resolved'].filter(Boolean);
-  const sentence = closed.length > 0 ? ` The runs that are ${closed.join(' or ')} are left out.` : '';
-  const running = record.times.find(
-    ({ time, state, catchUpUntil }) => state === 'running' && !catchUpUntil && overlaps(range, spanAt(time)),
-  );
-  const limit = running
-    ? ` The run for ${formatTime(new Date(running.time))} has not ended, so it is left out with all later ones.`
-    : '';
-  return sentence + limit + describeOpenOmissions(record, range);
-}
-
 /** Names the runs that are left out although their work may still be needed. */
-function describeOpenOmissions(record: JobRecord, range: Span): string {
+export function describeOpenOmissions(record: JobRecord, range: Span): string {
   const outcomes = findOutcomes(record);
   const notDone = findNotDoneSpans(record);
   const current = scheduleIdOf(currentScheduleOf(record));
@@ -120,7 +85,7 @@ function describeOpenOmissions(record: JobRecord, range: Span): string {
   ].join('');
 }
 
-function describeRangeRetry(name: string, retry: RangeRetry): string {
+export function describeRangeRetry(name: string, retry: RangeRetry): string {
   return `The retry of the range of ${name} ${describeSpan(retry)}`;
 }
 

@@ -1,10 +1,10 @@
-import { formatTime } from '../../../common/errors.js';
-import { latestEntry } from '../../planning/incomplete-run.js';
-import { findNextCatchUp } from '../../planning/job-planner.js';
-import { currentScheduleOf, findTime, START_GRACE_MS } from '../../record/job-record.js';
-import { asLost } from '../../record/time-entry.js';
-import type { WatchedJob } from '../job-attention.js';
-import { commandFor, linkTo, resolveCommand } from './advice.js';
+import { formatTime } from '../../common/errors.js';
+import { latestEntry } from '../../jobs/planning/incomplete-run.js';
+import { findNextCatchUp } from '../../jobs/planning/job-planner.js';
+import { currentScheduleOf, findTime, START_GRACE_MS } from '../../jobs/record/job-record.js';
+import { asLost } from '../../jobs/record/time-entry.js';
+import type { WatchedJob } from '../../jobs/reporting/job-attention.js';
+import { commandFor, linkTo, resolveCommand } from '../../jobs/reporting/texts/advice.js';
 import { describeBacklog } from './backlog.js';
 
 /*

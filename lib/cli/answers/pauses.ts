@@ -1,11 +1,11 @@
-import { formatTime } from '../../../common/errors.js';
-import { findRetry, latestEntry } from '../../planning/incomplete-run.js';
-import { findNextCatchUp } from '../../planning/job-planner.js';
-import { currentScheduleOf } from '../../record/job-record.js';
-import { findRequests } from '../../record/requested-runs.js';
-import type { Attention, WatchedJob } from '../job-attention.js';
-import type { JobStatus } from '../job-status.js';
-import { commandFor } from './advice.js';
+import { formatTime } from '../../common/errors.js';
+import { findRetry, latestEntry } from '../../jobs/planning/incomplete-run.js';
+import { findNextCatchUp } from '../../jobs/planning/job-planner.js';
+import { currentScheduleOf } from '../../jobs/record/job-record.js';
+import { findRequests } from '../../jobs/record/requested-runs.js';
+import type { Attention, WatchedJob } from '../../jobs/reporting/job-attention.js';
+import type { JobStatus } from '../../jobs/reporting/job-status.js';
+import { commandFor } from '../../jobs/reporting/texts/advice.js';
 import { describeWaitingRuns } from './backlog.js';
 
 /* The answers to an operator who pauses or resumes a job. */

@@ -1,7 +1,7 @@
-import { formatTime } from '../../../common/errors.js';
-import { findResolvedSpans, findStartableSpans } from '../../planning/waiting-runs.js';
-import { findTime, type JobRecord } from '../../record/job-record.js';
-import type { WatchedJob } from '../job-attention.js';
+import { formatTime } from '../../common/errors.js';
+import { findResolvedSpans, findStartableSpans } from '../../jobs/planning/waiting-runs.js';
+import { findTime, type JobRecord } from '../../jobs/record/job-record.js';
+import type { WatchedJob } from '../../jobs/reporting/job-attention.js';
 
 /* The runs that wait for `catchUp` with `times: 'all'`. */
 
