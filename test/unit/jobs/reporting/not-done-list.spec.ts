@@ -13,7 +13,7 @@ it('The list of times that are not done gives no advice for a range whose retry 
   await passUntil(250_000);
   await second.stop();
   const range = `${minute(1)}/${minute(3)}`;
-  expect(await run('jobs', NAME)).toContain(`--resolve --at ${range}`);
+  expect(await run('jobs', NAME)).toContain(`--retry --at ${range}`);
 
   await run('jobs', NAME, '--retry', '--at', range, '--if-incomplete');
   const answer = await run('jobs', NAME);

@@ -6,7 +6,18 @@ import { toJobRow } from '../../../../lib/dashboard/job-row.js';
 import { problemOf } from '../../../../lib/dashboard/page/job-problem.js';
 import { MONTHLY, pass } from '../../../support/locks/job-application.js';
 import { setUpTenants } from '../tenant-loop.js';
-import { alertsOf, cronJob, expectEnd, follow, NAME, readLog, work, world, type Instance } from './advice/operator.js';
+import {
+  alertsOf,
+  cronJob,
+  expectEnd,
+  follow,
+  NAME,
+  readLog,
+  work,
+  world,
+  type Instance,
+  run,
+} from './advice/operator.js';
 
 const { tenants, startLoop } = setUpTenants(world);
 const check = (name = NAME) => jobs(world.operator, parseArguments(['jobs', name, '--check'])!, () => undefined);
@@ -60,7 +71,7 @@ describe.each([
     await pass(600_000);
     expect(work.done).toEqual([]);
 
-    await follow(report, '--resume');
+    await run('jobs', NAME, '--resume');
     await expectEnd(repaired);
     expect(work.done).toEqual(['0']);
   });

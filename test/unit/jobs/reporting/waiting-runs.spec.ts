@@ -3,7 +3,7 @@ import { jobs } from '../../../../lib/cli/job-commands.js';
 import { parseArguments } from '../../../../lib/cli/usage.js';
 import { PHRASES } from '../../../support/phrases.js';
 import { DUE, pass } from '../../../support/locks/job-application.js';
-import { cronJob, follow, NAME, passUntil, PERIOD_MS, RARE, run, work, world } from './advice/operator.js';
+import { cronJob, NAME, passUntil, PERIOD_MS, RARE, run, work, world } from './advice/operator.js';
 
 const startInstance = () => world.start(cronJob(RARE, { catchUp: { within: '1d', times: 'all', retryErrors: true } }));
 
@@ -30,8 +30,8 @@ describe("With `times: 'all'`, during a downtime,", () => {
     await missFourRuns();
     const answer = await resolve(...minutes);
     expect(answer).toMatch(/after \S+ 03:20:00 UTC yet, so no later run is resolved/);
-    await follow(answer, '--pause');
-    expect(await resolve(...minutes)).toContain('before they start, start an instance');
+    expect(answer).toContain('runbook.md#resolve-the-runs-of-a-downtime');
+    await run('jobs', NAME, '--pause');
     await startInstance();
     await pass(10_000);
     expect(await resolve(...minutes)).toMatch(new RegExp(`^Resolved: (?!.*${PHRASES.noRecordedStart})`));

@@ -53,7 +53,7 @@ export function owedTimes(): void {
       await stayAway(3, options);
       const instance = await start(cronJob(RARE, options));
       await pass(10_000);
-      await followAt(readLog('without a run: 2030-01-01 03:20:00 UTC to 2030-01-01 03:40:00 UTC'));
+      await followAt(readLog('each scheduled time from 2030-01-01 03:20:00 UTC to 2030-01-01 03:40:00 UTC'));
       await readJobs('is under way');
       await expectEnd(instance);
       expect(work.done).toEqual(['0', '60', '20', '40']);

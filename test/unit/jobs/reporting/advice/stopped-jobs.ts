@@ -85,7 +85,7 @@ export function stoppedJobs(): void {
 
       it('starting an instance that has it', async () => {
         const [instance, report] = await removeJob();
-        expect(report).toMatch(new RegExp(`start an instance that has it|${PHRASES.instanceWithJob} starts it`));
+        expect(report).toMatch(new RegExp(`Start an instance that has the job|${PHRASES.instanceWithJob} starts it`));
         const before = work.done.length;
         await start(create());
         await pass(30_000);
