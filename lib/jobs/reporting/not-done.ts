@@ -2,8 +2,9 @@ import { MAX_LOG_ENTRIES } from '../../stores/support/shared-logs.js';
 import { scheduleIdOf, type JobRecord } from '../record/job-record.js';
 import type { NotDoneSpan } from '../record/outcomes.js';
 import { findNotDoneSpans, findOutcomes } from '../record/past-runs.js';
+import { overlaps } from '../record/span.js';
 import type { JobEvents } from '../storage/job-events.js';
-import { findGapsBefore } from '../storage/old-formats/history-import.js';
+import { findGaps } from '../storage/old-formats/history-import.js';
 import { readStoredSchedule } from '../schedule/stored-schedule.js';
 
 /** Successive scheduled times of a `@Cron` method that are neither completed nor resolved, and have the same result. */
@@ -63,9 +64,9 @@ export function findMissedTimes(record: JobRecord, events: JobEvents): MissedTim
     const until = Math.min(next, (zone && readStoredSchedule(text, zone)?.(last)) || Infinity);
     return [{ result: outcome, scheduledAt: new Date(first), ...(next < Infinity && { until: new Date(until) }) }];
   });
-  const gaps = record.outcomes?.keptFrom ? [] : findGapsBefore(known[0]?.first ?? Infinity, events);
+  const gaps = record.outcomes?.keptFrom ? [] : findGaps(events);
   const older = gaps
-    .filter(({ first }) => first > shownFrom)
+    .filter((gap) => gap.first > shownFrom && !known.some((span) => overlaps(span, gap)))
     .map(({ result, first, last }) => ({ result, scheduledAt: new Date(first), until: new Date(last + 1) }));
-  return [...older, ...missed].reverse();
+  return [...older, ...missed].sort((one, other) => Number(other.scheduledAt) - Number(one.scheduledAt));
 }

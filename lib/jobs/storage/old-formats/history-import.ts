@@ -107,12 +107,12 @@ function importEvents(all: JobEvents, record: JobRecord, known: readonly Schedul
   };
 }
 
-/** Releases without outcomes show missed times only as gaps between their runs. Returns those before `limit`. */
-export function findGapsBefore(limit: number, events: JobEvents): (Span & { result: 'skipped' | 'missed' })[] {
+/** Releases without outcomes show missed times only as gaps between their runs. */
+export function findGaps(events: JobEvents): (Span & { result: 'skipped' | 'missed' })[] {
   const steps = events.filter(({ type, wasOff }) => type !== 'scheduled' || wasOff);
   return steps.flatMap(({ type, run, schedule }, index) => {
     const [start, end, until = Infinity] = [steps[index - 2], steps[index - 1], run?.scheduledAt];
-    if (type !== 'running' || until > limit || !end?.run || end.schedule !== schedule) return [];
+    if (type !== 'running' || until === Infinity || !end?.run || end.schedule !== schedule) return [];
     const afterEnd = Math.min(end.nextAt ?? Infinity, until);
     const afterStart = (start?.run?.token === end.run.token && start.nextAt) || afterEnd;
     const skipped = { result: 'skipped', first: afterStart, last: afterEnd - 1 } as const;

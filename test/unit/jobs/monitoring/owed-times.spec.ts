@@ -179,8 +179,10 @@ it.each(['method', 'loop'])(
     });
     const { app } = await start(kind === 'loop' ? [Tenants, Tasks] : job({ catchUp }, schedule));
     await pass(200_000);
-    const ranges = linesWith(PHRASES.givenUp).map((line) =>
-      [...line.matchAll(/(\S+ \S+) UTC/g)].map(([, time]) => Date.parse(`${time}Z`)),
+    const withoutRun =
+      /(\S+ \S+) UTC(?: to (\S+ \S+) UTC)?(?: \w+ the result `(?:missed|skipped)`|\. Check| was not completed\. The reason: it was missed)/g;
+    const ranges = [...linesWith(PHRASES.givenUp).join().matchAll(withoutRun)].map(([, first, last = first]) =>
+      [first, last].map((time) => Date.parse(`${time}Z`)),
     );
     const owed = Array.from({ length: 30 }, (_, index) => Number(DUE) + index * 4000);
     const unstarted = owed.filter((time) => !started.map(Number).includes(time));
