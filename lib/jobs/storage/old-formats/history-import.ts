@@ -109,7 +109,7 @@ function importEvents(all: JobEvents, record: JobRecord, known: readonly Schedul
 
 /** Releases without outcomes show missed times only as gaps between their runs. */
 export function findGaps(events: JobEvents): (Span & { result: 'skipped' | 'missed' })[] {
-  const steps = events.filter(({ type, wasOff }) => type !== 'scheduled' || wasOff);
+  const steps = events.filter((event) => event.run || event.wasOff || isNote(event, 'unneeded'));
   return steps.flatMap(({ type, run, schedule }, index) => {
     const [start, end, until = Infinity] = [steps[index - 2], steps[index - 1], run?.scheduledAt];
     if (type !== 'running' || until === Infinity || !end?.run || end.schedule !== schedule) return [];
