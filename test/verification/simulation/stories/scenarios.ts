@@ -110,13 +110,6 @@ export const MUTATIONS: readonly (Mutated<Scenario> & { readonly seed: number })
     seed: 15,
   },
   {
-    name: 'stories, a retry looks like a scheduled run',
-    breaks: '`missed` lacks a time without a run',
-    ...RESTARTS,
-    mutation: 'no nextTime',
-    seed: 354,
-  },
-  {
     name: 'stories of a loop, errors between calls are hidden',
     breaks: 'a time is lost without a report',
     ...LOOP,

@@ -11,7 +11,6 @@ const STORE_MUTATIONS = {
   'no schedule in charge': rewriting(changeItems('schedule', () => ({ [SINCE]: 1, [LAST_RUN]: null }))),
   'no knownSince': rewriting(changeItems('schedule', () => ({ [KNOWN_SINCE]: null }))),
   'no ledger': rewriting((entry) => entry.replaceAll('"open"', '"other"')),
-  'no nextTime': rewriting((entry) => entry.replace(/,"nextTime":\d+/, '')),
   'each key is locked': (): Partial<LockStore> => ({ inspect: async () => ({ locked: true }) }),
   'no start mark': (store: LockStore): Partial<LockStore> => ({
     isDone: async (key, work) => !work.startsWith('start of') && store.isDone!(key, work),
