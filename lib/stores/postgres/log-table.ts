@@ -2,14 +2,13 @@ import type { ArchiveQuery, LogArchive, SharedLogs } from '../support/shared-log
 import type { Row } from './session/pg-client.js';
 import type { CallStatement, ParameterTypes, Values } from './session/statement.js';
 import {
-  ADD_TO_ARCHIVE,
+  ADD,
   ARCHIVE_PREFIX,
   latestOf,
   READ_ALL_SHARED,
   READ_ARCHIVE,
   READ_SHARED,
   REMOVE,
-  REPLACE,
   ROWS_PER_PAGE,
 } from './sql/log-statements.js';
 
@@ -29,11 +28,11 @@ export class LogTable implements LogArchive {
 
   async replace(log: string, removed: readonly string[], added: readonly string[], keepForMs: number): Promise<void> {
     if (added.length === 0) await this.#query(log, REMOVE, { name: log, removed });
-    else await this.#query(log, REPLACE, { name: log, added, ms: keepForMs, removed });
+    else await this.#query(log, ADD, { name: log, added, ms: keepForMs, removed });
   }
 
   async add(log: string, entries: readonly string[], keepForMs: number): Promise<void> {
-    await this.#query(log, ADD_TO_ARCHIVE, { name: ARCHIVE_PREFIX + log, added: latestOf(entries), ms: keepForMs });
+    await this.#query(log, ADD, { name: ARCHIVE_PREFIX + log, added: latestOf(entries), ms: keepForMs, removed: [] });
   }
 
   async read(queries: readonly ArchiveQuery[]): Promise<SharedLogs> {

@@ -1,7 +1,6 @@
 import { MAX_LOG_ENTRIES, PAGE_BYTES } from '../../support/shared-logs.js';
 import { batched, ifSameValues, sharedRead } from '../session/statement.js';
 import { inMs } from './expressions.js';
-import type { SqlNames } from './schema.js';
 
 /**
  * The logs of the archive are rows of the same table, so that it needs no migration and no further rights.
@@ -14,23 +13,9 @@ const MAX_MERGED_REMOVALS = 200;
 
 const UNEXPIRED_ENTRIES = "case when log.expires_at > clock_timestamp() then log.entries else '{}' end";
 
-const upsert = (names: SqlNames): string => `
-insert into ${names.logs} as log (name, entries, expires_at) select name, added, ${inMs('ms')} from requested
-on conflict (name) do update`;
+const IS_ARCHIVE = `starts_with(log.name, '${ARCHIVE_PREFIX}')`;
 
-/** Appends entries to a log, removes others, and keeps the log for `ms`. */
-export const REPLACE = batched({
-  name: 'lock_replace_in_log',
-  priority: 'background',
-  parameters: { name: 'text', added: 'text[]', ms: 'float8', removed: 'text[]' },
-  key: 'name',
-  merge: (first, { name, added, ms, removed }) => {
-    if (first.removed.length > MAX_MERGED_REMOVALS) return undefined;
-    const allAdded = [...first.added.filter((entry) => !removed.includes(entry)), ...added];
-    return { name, added: allAdded.slice(-MAX_LOG_ENTRIES), ms, removed: [...first.removed, ...removed] };
-  },
-  text: (requested, names) => `
-with ${requested} ${upsert(names)} set expires_at = excluded.expires_at, entries = array(
+const SHARED_ENTRIES = `array(
   select entry from (
     select entry, position
     from unnest(${UNEXPIRED_ENTRIES} || excluded.entries) with ordinality as each (entry, position)
@@ -38,7 +23,36 @@ with ${requested} ${upsert(names)} set expires_at = excluded.expires_at, entries
       or entry not in (select unnest(removed) from requested where requested.name = log.name)
     order by position desc limit ${MAX_LOG_ENTRIES}
   ) as latest order by position
-)`,
+)`;
+
+const ARCHIVED_ENTRIES = `array(
+  select distinct entry collate "C" from unnest(${UNEXPIRED_ENTRIES} || excluded.entries) as entry
+  order by 1 desc limit ${MAX_LOG_ENTRIES}
+)`;
+
+/**
+ * Adds entries to a log. Both kinds of logs have the same statement, so that the start of a run takes one query.
+ * - A shared log appends them, loses the `removed` ones, and is kept for `ms`.
+ * - A log of the archive is kept for at least `ms`. Its entries begin with their time, which orders them.
+ */
+export const ADD = batched({
+  name: 'lock_add_to_log',
+  priority: 'background',
+  parameters: { name: 'text', added: 'text[]', ms: 'float8', removed: 'text[]' },
+  key: 'name',
+  merge: (first, { name, added, ms, removed }) => {
+    if (name.startsWith(ARCHIVE_PREFIX))
+      return { name, added: latestOf([...first.added, ...added]), ms: Math.max(first.ms, ms), removed };
+    if (first.removed.length > MAX_MERGED_REMOVALS) return undefined;
+    const allAdded = [...first.added.filter((entry) => !removed.includes(entry)), ...added];
+    return { name, added: allAdded.slice(-MAX_LOG_ENTRIES), ms, removed: [...first.removed, ...removed] };
+  },
+  text: (requested, names) => `
+with ${requested}
+insert into ${names.logs} as log (name, entries, expires_at) select name, added, ${inMs('ms')} from requested
+on conflict (name) do update set
+  expires_at = case when ${IS_ARCHIVE} then greatest(log.expires_at, excluded.expires_at) else excluded.expires_at end,
+  entries = case when ${IS_ARCHIVE} then ${ARCHIVED_ENTRIES} else ${SHARED_ENTRIES} end`,
 });
 
 /** Removes entries from a log. A log without entries expires. */
@@ -65,24 +79,6 @@ update ${names.logs} as log set
   ),
   expires_at = case when entries <@ removed then clock_timestamp() else expires_at end
 from found where log.name = found.name`,
-});
-
-/** Adds entries to a log, and keeps it for at least `ms`. Entries begin with their time, which orders them. */
-export const ADD_TO_ARCHIVE = batched({
-  name: 'lock_add_to_archive',
-  priority: 'background',
-  parameters: { name: 'text', added: 'text[]', ms: 'float8' },
-  key: 'name',
-  merge: (first, { name, added, ms }) => ({
-    name,
-    added: latestOf([...first.added, ...added]),
-    ms: Math.max(first.ms, ms),
-  }),
-  text: (requested, names) => `
-with ${requested} ${upsert(names)} set expires_at = greatest(log.expires_at, excluded.expires_at), entries = array(
-  select distinct entry collate "C" from unnest(${UNEXPIRED_ENTRIES} || excluded.entries) as entry
-  order by 1 desc limit ${MAX_LOG_ENTRIES}
-)`,
 });
 
 /** Returns those of the entries that the archive keeps. */

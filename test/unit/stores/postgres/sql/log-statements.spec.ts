@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { REMOVE, REPLACE } from '../../../../../lib/stores/postgres/sql/log-statements.js';
+import { ADD, REMOVE } from '../../../../../lib/stores/postgres/sql/log-statements.js';
 
 const MANY = Array.from({ length: 10_000 }, (_, index) => String(index));
 
@@ -12,6 +12,6 @@ describe('Two waiting changes of a log', () => {
   it('stay apart if one statement would remove very many entries', () => {
     const change = { name: 'log', added: ['new'], ms: 1000, removed: MANY };
     expect(REMOVE.merge!(change, change)).toBeUndefined();
-    expect(REPLACE.merge!(change, change)).toBeUndefined();
+    expect(ADD.merge!(change, change)).toBeUndefined();
   });
 });
