@@ -1,10 +1,12 @@
 import { hash } from 'node:crypto';
 import { Backoff } from '../common/backoff.js';
-import { isPermanent, LockDoneError, toUnavailableError } from '../common/errors.js';
+import { isPermanent, LockDoneError, toUnavailableError, type LockUnavailableError } from '../common/errors.js';
+import { failureBehind } from '../common/node-failure.js';
 import { allTrue, pause, withTimeout } from '../common/promises.js';
 import { type Runtime } from '../common/runtime.js';
 import type { Capabilities } from '../stores/capabilities.js';
 import type { LockState } from '../stores/lock-store.js';
+import type { Mark } from '../stores/support/marked-grant.js';
 import type { LockSettings } from './lock.options.js';
 import type { StoredLock } from './holding/store-client.js';
 
@@ -16,13 +18,17 @@ const OVERLAP_SHARE = 0.01;
 const ESCAPE = /%[\dA-F]{2}/;
 
 type Keys = StoredLock['keys'];
-type MarkSettings = Pick<LockSettings, 'ttlMs' | 'usesFirstKeyOnly' | 'former'>;
+/** Whether the first key has a mark, by its name. `isDone` asks the store only for the others, and adds them. */
+export type KnownMarks = Map<string, boolean>;
+type MarkSettings = Pick<LockSettings, 'ttlMs' | 'usesFirstKeyOnly' | 'former'> & {
+  readonly known?: KnownMarks | undefined;
+};
 
 /**
  * Which named pieces of work are done: the option `once`.
  *
- * The holder marks its work as done while it still holds the key, and releases the key only after the store has
- * confirmed the mark. The next holder looks for the mark after it has acquired the key. So it can't miss the mark.
+ * The holder marks its work as done while it still holds the key: in one step with the release, or else the store
+ * confirms the mark first. The next holder looks for the mark with its grant, or after it. So it can't miss the mark.
  *
  * All marks are stored under the first key of the lock:
  * - The plain mark has the name of the work. Without the others, it counts for all sets of keys.
@@ -59,17 +65,25 @@ export class CompletedWork {
    * @returns false if the lock is not held any more
    * @throws LockUnavailableError if the store has not confirmed the mark
    */
-  async add(lock: StoredLock, work: string, settings: LockSettings): Promise<boolean> {
+  add(lock: StoredLock, work: string, settings: LockSettings): Promise<boolean> {
+    return this.writeForTtl(lock, () => this.#writeMarks(lock, work, settings));
+  }
+
+  /** Repeats a request that writes marks, under the rules of `add`. */
+  async writeForTtl(
+    lock: Pick<StoredLock, 'keys' | 'ttlMs' | 'hasEnded'>,
+    write: () => Promise<boolean>,
+  ): Promise<boolean> {
     const { keys, ttlMs } = lock;
     const { clock } = this.runtime;
     const giveUpAt = clock.monotonic() + ttlMs;
     for (let failures = 0; ; failures++) {
       try {
-        return await withTimeout(this.#writeMarks(lock, work, settings), ttlMs, this.runtime.timers);
+        return await withTimeout(write(), ttlMs, this.runtime.timers);
       } catch (cause) {
         const error = toUnavailableError(keys[0], cause);
         if (lock.hasEnded) return false;
-        if (isPermanent(error) || clock.monotonic() >= giveUpAt) throw error;
+        if (isPermanent(error) || isClosed(error) || clock.monotonic() >= giveUpAt) throw error;
       }
       await pause(this.runtime, Math.min(BACKOFF.pauseMs(failures), ttlMs / RETRIES_PER_TTL));
     }
@@ -80,7 +94,7 @@ export class CompletedWork {
     if (!former) return this.#findMarks(keys, work, settings);
     const [isDone, wasDone] = await Promise.all([
       this.#findInSpelling(keys, work, settings, 'current'),
-      this.#findInSpelling(former.keys, former.once ?? work, settings, 'former'),
+      this.#findInSpelling(former.keys, former.once ?? work, { ...settings, known: undefined }, 'former'),
     ]);
     return isDone || wasDone;
   }
@@ -93,52 +107,101 @@ export class CompletedWork {
   ): Promise<boolean> {
     const isDone = await this.#findMarks(keys, work, settings);
     if (!isDone || !isAmbiguous(keys, work)) return isDone;
-    const isCurrent = await this.capabilities.require('marks').isDone(keys[0], markOf(work, 'current spelling'));
+    const isCurrent = await this.#has(keys[0], markOf(work, 'current spelling'), settings.known);
     return isCurrent === (spelling === 'current');
   }
 
-  async #findMarks(keys: Keys, work: string, { usesFirstKeyOnly }: MarkSettings): Promise<boolean> {
-    const has = (mark: string): Promise<boolean> => this.capabilities.require('marks').isDone(keys[0], mark);
+  async #findMarks(keys: Keys, work: string, { usesFirstKeyOnly, known }: MarkSettings): Promise<boolean> {
+    const has = (mark: string): Promise<boolean> => this.#has(keys[0], mark, known);
     if (usesFirstKeyOnly) return has(work);
     if (keys.length > 1 && (await has(markOf(work, keys)))) return true;
     if (!(await has(work))) return false;
-    const [ofSeveral, ofFirstKey] = await Promise.all([has(markOf(work, 'several')), has(markOf(work, [keys[0]]))]);
-    return ofFirstKey ? keys.length === 1 : !ofSeveral;
+    const exactOfFirstKey = markOf(work, [keys[0]]);
+    if (known?.get(exactOfFirstKey)) return keys.length === 1;
+    const several = markOf(work, 'several');
+    if (keys.length > 1 && known?.get(several)) return false;
+    // A release can leave its marks on one node of several. If that node failed after it has shown the plain mark, that
+    // mark would seem to be alone. So it is read again, in one request with the others.
+    const [ofSeveral, ofFirstKey, hasPlain] = await this.#readTogether(keys[0], [several, exactOfFirstKey, work]);
+    return ofFirstKey ? keys.length === 1 : !ofSeveral && hasPlain!;
   }
 
-  /** The plain mark comes last, because `inspect` shows the last one. */
-  async #writeMarks(
-    { keys, owner, owners, ttlMs }: StoredLock,
-    work: string,
-    settings: LockSettings,
-  ): Promise<boolean> {
-    const write = (mark: string, extraMs = 0): Promise<boolean> =>
-      this.capabilities
-        .require('marks')
-        .markDone(keys[0], owners?.[0] ?? owner, mark, settings.rememberForMs + extraMs);
-    const writeWithAliases = (mark: string, extraMs = 0): Promise<boolean> =>
-      allTrue([...(settings.aliases ?? []).map((alias) => write(alias)), write(mark, extraMs)]);
-    if (isAmbiguous(keys, work)) {
-      const names = [work, ...(settings.aliases ?? [])];
-      if (!(await allTrue(names.map((name) => write(markOf(name, 'current spelling'), ttlMs))))) return false;
-    }
-    if (settings.usesFirstKeyOnly) return writeWithAliases(work);
-    const exactMark = markOf(work, keys);
-    const extraMs = keys.length === 1 ? overlapMs(settings.rememberForMs) : 0;
-    const isOwner = await writeWithAliases(exactMark, extraMs).catch(async (error: unknown) => {
+  #readTogether(key: string, marks: readonly string[]): Promise<boolean[]> {
+    const store = this.capabilities.require('marks');
+    const read = (): Promise<boolean>[] => marks.map((mark) => store.isDone(key, mark));
+    return Promise.all(store.batch ? store.batch(read) : read());
+  }
+
+  async #has(key: string, mark: string, known: KnownMarks | undefined): Promise<boolean> {
+    const exists = known?.get(mark) ?? (await this.capabilities.require('marks').isDone(key, mark));
+    known?.set(mark, exists);
+    return exists;
+  }
+
+  async #writeMarks(lock: StoredLock, work: string, settings: LockSettings): Promise<boolean> {
+    const { keys, owner, owners } = lock;
+    const store = this.capabilities.require('marks');
+    const write = (marks: readonly Mark[]): Promise<boolean> =>
+      allTrue(
+        marks.map(({ name, rememberForMs }) => store.markDone(keys[0], owners?.[0] ?? owner, name, rememberForMs)),
+      );
+    const { spelling, own, plain } = planMarks(keys, work, settings);
+    if (spelling.length > 0 && !(await write(spelling))) return false;
+    const isOwner = await write(own).catch(async (error: unknown) => {
+      const exact = own.at(-1)!;
       // A store can have a mark that it can't confirm, as Redis does while a replica is down. One key needs both marks.
-      if (keys.length === 1 && (await this.capabilities.require('marks').isDone(keys[0], exactMark))) {
+      if (keys.length === 1 && plain.length > 0 && (await store.isDone(keys[0], exact.name))) {
         // A node that has missed the exact mark may have reconnected, and must not get only the plain one.
-        await allTrue([write(exactMark, extraMs), write(work)]);
+        await write([exact, ...plain]);
       }
       throw error;
     });
-    if (!isOwner) return false;
-    if (keys.length === 1) return write(work);
-    // An existing plain mark belongs to other work, and must keep its time.
-    if (await this.capabilities.require('marks').isDone(keys[0], work)) return true;
-    return (await write(markOf(work, 'several'), ttlMs)) && write(work);
+    if (!isOwner || plain.length === 0) return isOwner;
+    if (keys.length > 1 && (await store.isDone(keys[0], work))) return true;
+    for (const mark of plain) if (!(await write([mark]))) return false;
+    return true;
   }
+}
+
+/** The marks of one piece of work, in the order of their writes. The plain mark comes last, because `inspect` shows that. */
+interface MarkPlan {
+  readonly spelling: readonly Mark[];
+  /** The aliases, and then the mark that belongs to this work alone. */
+  readonly own: readonly Mark[];
+  /** Several keys leave these out if the plain mark exists. It belongs to other work, and must keep its time. */
+  readonly plain: readonly Mark[];
+}
+
+function planMarks(keys: Keys, work: string, settings: LockSettings): MarkPlan {
+  const { rememberForMs, ttlMs, aliases = [] } = settings;
+  const mark = (name: string, extraMs = 0): Mark => ({ name, rememberForMs: rememberForMs + extraMs });
+  const ambiguous = isAmbiguous(keys, work) ? [work, ...aliases] : [];
+  const spelling = ambiguous.map((name) => mark(markOf(name, 'current spelling'), ttlMs));
+  const ofAliases = aliases.map((alias) => mark(alias));
+  if (settings.usesFirstKeyOnly) return { spelling, own: [...ofAliases, mark(work)], plain: [] };
+  const exact = mark(markOf(work, keys), keys.length === 1 ? overlapMs(rememberForMs) : 0);
+  const several = keys.length === 1 ? [] : [mark(markOf(work, 'several'), ttlMs)];
+  return { spelling, own: [...ofAliases, exact], plain: [...several, mark(work)] };
+}
+
+/**
+ * Returns the marks for a release that writes them all.
+ * @param known what `isDone` has read since the grant
+ */
+export function marksToWrite(keys: Keys, settings: LockSettings, known: KnownMarks): Mark[] {
+  const work = settings.once!;
+  const { spelling, own, plain } = planMarks(keys, work, settings);
+  return [...spelling, ...own, ...(keys.length > 1 && known.get(work) ? [] : plain)];
+}
+
+/** Returns the marks with which `isDone` needs no request, both for new work and for a repeat. */
+export function marksToRead(keys: Keys, settings: LockSettings): string[] {
+  const { spelling, own, plain } = planMarks(keys, settings.once!, settings);
+  return [...spelling, ...own, ...plain].map(({ name }) => name);
+}
+
+function isClosed({ causes }: LockUnavailableError): boolean {
+  return causes.some((cause) => failureBehind(cause).kind === 'store-closed');
 }
 
 /** Whether one call can have these names now, and another one has had them: `a%3Ab` has been the spelling of `a:b`. */

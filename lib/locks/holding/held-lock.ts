@@ -11,6 +11,7 @@ import { InnerHolders } from './inner-holders.js';
 import { InnerWork } from './inner-work.js';
 import { Lease } from './lease.js';
 import { Lifecycle, type LivingLock, type LockReceiver, type ReleaseSender } from './lifecycle.js';
+import { MarkedRelease, type Completion } from './marked-release.js';
 
 /** What the store has granted. */
 export interface Grant {
@@ -214,6 +215,12 @@ export class HeldLock extends Lock implements LivingLock {
     return this.#context.completedWork.add(this, name, { ...this.#settings, aliases: [], usesFirstKeyOnly: true });
   }
 
+  /** Whether the grant has shown that the first key lacked this mark. False also if that is unknown. */
+  wasGrantedWithout(mark: string): boolean {
+    const { markQuery } = this.#settings;
+    return markQuery?.grantOf(this)?.hasNoMarks === true && markQuery.names.includes(mark);
+  }
+
   /** Resolves with whether the store has answered. Unlike `renew`, this is no check by the work, and never rejects. */
   async requestRenewal(): Promise<boolean> {
     return (await this.#life.renewal.renewNow()) === undefined;
@@ -243,6 +250,13 @@ export class HeldLock extends Lock implements LivingLock {
   /** Like `release`, but `send` sends the request that ends the lock. */
   releaseWith(send: ReleaseSender): Promise<boolean> {
     return this.#life.release(send);
+  }
+
+  /** Marks the work as done with the release. Returns undefined if the lock has ended, or other calls still hold it. */
+  releaseAsDone(completion: Completion): Promise<boolean> | undefined {
+    if (this.isReentered || !this.#life.isValid) return undefined;
+    const release = new MarkedRelease(this, this.#lease, completion, this.#context);
+    return this.#life.release(() => release.send(), true);
   }
 
   /** Frees the key despite `minHold`, for a caller whose work has never begun. */

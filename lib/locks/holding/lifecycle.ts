@@ -1,5 +1,5 @@
 import { now, RENEWALS_PER_TTL, type Timestamp } from '../../common/deadline.js';
-import { toNodeFailures, type LockLostError, type LossReason } from '../../common/errors.js';
+import { LockLostError, toNodeFailures, type LossReason } from '../../common/errors.js';
 import { SHORTEST_BLOCK_MS } from '../../common/event-loop.js';
 import { AVOID_BLOCKS, FailureError, withBlock } from '../../common/failure.js';
 import { runInBackground } from '../../common/runtime.js';
@@ -39,6 +39,9 @@ interface Released {
   /** Whether the lock was held until its release. */
   readonly result: Promise<boolean>;
 }
+
+/** Its last request can begin after a ttl. That request, and the release without marks, can each take a ttl as well. */
+const MARKED_RELEASE_TTLS = 3;
 
 const HELD: LifecycleState = { name: 'held' };
 const INTERRUPTED: LifecycleState = { name: 'interrupted' };
@@ -141,8 +144,11 @@ export class Lifecycle<Held extends LivingLock> implements LockEnder {
     if (this.#state.name === 'lost') this.#state.retention?.stop();
   }
 
-  /** No renewal starts after this. The answer of one in flight is ignored, since it was sent before the release. */
-  release(send?: ReleaseSender): Promise<boolean> {
+  /**
+   * No renewal starts after this. The answer of one in flight is ignored, since it was sent before the release.
+   * @param hasMarks whether `send` is a `MarkedRelease`. Without its answer, the work may run again, so that is a loss.
+   */
+  release(send?: ReleaseSender, hasMarks = false): Promise<boolean> {
     const { lock, lease, context } = this;
     const at = now(context.clock);
     const wasHeld = !this.endIfExpired(at);
@@ -153,7 +159,7 @@ export class Lifecycle<Held extends LivingLock> implements LockEnder {
     const keepForMs = wasHeld && lock.isReported ? lease.keepForMs(at) : 0;
     const request = send ? send(keepForMs) : context.client.release(lock, keepForMs);
     const expiresAt = at.monotonic + lock.ttlMs;
-    const result = this.awaitRelease(request, expiresAt, at);
+    const result = this.awaitRelease(request, at, hasMarks);
     const { loss, endedAt = at.monotonic } = this.#state;
     this.#state = { name: 'released', loss, endedAt, expiresAt, result };
     this.stopWatching();
@@ -228,7 +234,7 @@ export class Lifecycle<Held extends LivingLock> implements LockEnder {
     return lock.toLostError(reason);
   }
 
-  private awaitRelease(request: Promise<boolean>, expiresAt: number, at: Timestamp): Promise<boolean> {
+  private awaitRelease(request: Promise<boolean>, at: Timestamp, hasMarks: boolean): Promise<boolean> {
     return new Promise((resolve) => {
       let isPending = true;
       const finish = (isOwner: boolean, error?: unknown): void => {
@@ -238,8 +244,10 @@ export class Lifecycle<Held extends LivingLock> implements LockEnder {
         resolve(this.finishRelease(isOwner, error));
       };
       const { watchdog } = this.context;
-      const onTimeout = (): void => finish(false, new FailureError(withBlock('no answer in time', watchdog.blockedMs)));
-      const timeout = new Timeout(watchdog, expiresAt, onTimeout, at);
+      const noAnswer = (): Error => new FailureError(withBlock('no answer in time', watchdog.blockedMs));
+      const onTimeout = (): void => finish(false, hasMarks ? this.toLoss('expired') : noAnswer());
+      const giveUpAt = at.monotonic + this.lock.ttlMs * (hasMarks ? MARKED_RELEASE_TTLS : 1);
+      const timeout = new Timeout(watchdog, giveUpAt, onTimeout, at);
       request.then(finish, (error: unknown) => finish(false, error ?? 'unknown'));
     });
   }
@@ -274,5 +282,6 @@ export class Lifecycle<Held extends LivingLock> implements LockEnder {
 /** Returns the reason if the outcome of a release shows that the lock was lost before. */
 function findLossAtRelease(isOwner: boolean, error: unknown): LossReason | undefined {
   if (error === undefined) return isOwner ? undefined : 'taken';
+  if (error instanceof LockLostError) return error.reason;
   return toNodeFailures(error).some(({ wasDisconnected }) => wasDisconnected) ? 'disconnected' : undefined;
 }

@@ -30,6 +30,10 @@ export class KeyedMutex<T> {
     return promise;
   }
 
+  isIdle(lock: string): boolean {
+    return !this.#running.has(lock);
+  }
+
   async whenIdle(lock: string): Promise<void> {
     const running = this.#running.get(lock);
     if (running) await settled(running.outcome);

@@ -98,6 +98,18 @@ describe.each(STORES)('A rolling deploy from the last release on $name', (store)
     expect(new Set(seen).size).toBe(16);
   });
 
+  it('runs work once for which both versions compete', async () => {
+    const runs: number[] = [];
+    const compete = async (manager: LockManager): Promise<void> => {
+      for (let event = 0; event < 10; event++) {
+        const options = { ...WAIT, once: `event ${event}`, rememberFor: '1h' } as const;
+        await manager.withLock(event % 4 ? 'events' : ['events', 'totals'], options, () => runs.push(event));
+      }
+    };
+    await Promise.all(Object.values(locks).map(compete));
+    expect(runs).toEqual([...Array(10).keys()]);
+  });
+
   describe.each(DIRECTIONS)('from %s to %s', (from, to) => {
     it('keeps a key for exactly its `minHold`', async () => {
       await locks[from].withLock(`long:${from}`, { ...WAIT, minHold: '1h' }, () => undefined);

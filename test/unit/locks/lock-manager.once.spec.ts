@@ -191,6 +191,14 @@ describe('The option once, together with', () => {
     expect([await locks.isDone('a', 'users'), await locks.isDone(['a'], 'users')]).toEqual([true, false]);
   });
 
+  it('several keys ignores a plain mark whose node fails before the other marks are read', async () => {
+    const { locks, memory } = manualLocks();
+    const isDone = memory.isDone.bind(memory);
+    let plainReads = 0;
+    memory.isDone = async (key, work) => (work === ONCE.once && plainReads++ === 0) || isDone(key, work);
+    expect(await locks.withLock(['a', 'b'], ONCE, () => 'ran')).toBe('ran');
+  });
+
   it('several keys reads and writes the mark of earlier releases', async () => {
     const { locks, memory } = manualLocks();
     await memory.acquire('a', 'old', 1000);

@@ -3,6 +3,9 @@ import type { SqlNames } from './schema.js';
 /** The clock of the server in µs, the unit of fencing tokens. */
 export const CLOCK_US = '(extract(epoch from clock_timestamp()) * 1000000)::bigint';
 
+/** `CLOCK_US`, read once for all rows. The keys of one lock then get the same token, and no fence has to be raised. */
+export const SHARED_CLOCK_US = `(select ${CLOCK_US})`;
+
 /** For how long a row of the fences keeps its key after the release, in ms. */
 export const KEPT_MS = 'ceil(extract(epoch from kept_until - clock_timestamp()) * 1000)';
 
@@ -28,13 +31,14 @@ export const lockFences = (names: SqlNames, condition: string, mode: 'share' | '
  * Writes the owner and a new token into the row of each key. `granted` has no row for a key that is kept after its
  * release. `on conflict` locks the row before it reads `kept_until`, so this waits for a release that is writing it.
  * @param source selects the id, the readable key, the owner and the lowest token
+ * @param condition what an existing row must meet as well
  */
-export const grant = (names: SqlNames, source: string): string => `
+export const grant = (names: SqlNames, source: string, condition = 'true'): string => `
 granted as (
   insert into ${names.fences} as fence (id, key, owner, token) ${source}
   on conflict (id) do update
     set token = greatest(fence.token + 1, excluded.token), key = excluded.key, owner = excluded.owner, kept_until = null
-    where fence.kept_until is null or fence.kept_until <= clock_timestamp()
+    where (fence.kept_until is null or fence.kept_until <= clock_timestamp()) and ${condition}
   returning id, token
 )`;
 

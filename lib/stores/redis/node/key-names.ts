@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto';
 import { checkNamespace } from '../../../common/lock-key.js';
-import type { NodeVerb } from './lock-node.js';
+import type { NodeRequest, NodeVerb } from './lock-node.js';
 
 /*
  * Names of keys and channels in Redis:
@@ -134,7 +134,7 @@ export function pushKeyNames(names: string[], key: string, verb: NodeVerb, root 
   names.push(lock, `${lock}:fence`);
   if (count > 2) names.push(`${lock}:free`);
   if (count <= 3) return;
-  if (verb === 'markDone' || verb === 'isDone') names.push(`${lock}:done`, `${lock}:${work}:done`);
+  if (verb === 'markDone' || verb === 'isDone') names.push(`${lock}:done`, markName(lock, work));
   else if (verb === 'inspect') names.push(`${lock}:done`, `${lock}:readers`);
   else if (verb === 'announceWriter' || verb === 'withdrawWriter') names.push(`${lock}:writer`, `${lock}:writers`);
   else {
@@ -142,6 +142,18 @@ export function pushKeyNames(names: string[], key: string, verb: NodeVerb, root 
     const group = `${lock}:readers:${(first! % READER_GROUPS).toString(READER_GROUPS)}`;
     names.push(`${lock}:writer`, `${lock}:readers`, group, group + (second! % READER_GROUPS).toString(READER_GROUPS));
   }
+}
+
+/** Adds the names that follow the others in a request with `unlessMarked` or `marks`. */
+export function pushMarkNames(names: string[], { key, unlessMarked, marks }: NodeRequest, root = ROOT): void {
+  if (!unlessMarked && !marks) return;
+  const lock = lockName(key, root);
+  for (const work of unlessMarked ?? marks!.map(({ name }) => name)) names.push(markName(lock, work));
+  if (marks) names.push(`${lock}:done`);
+}
+
+function markName(lock: string, work: string): string {
+  return `${lock}:${work}:done`;
 }
 
 /** Returns a glob pattern for locks. It matches nothing else, because only names of locks end with a brace. */

@@ -1,6 +1,7 @@
 import type { Failure } from '../../../common/failure.js';
 import type { PrimaryNode } from '../../fallback-store.js';
 import type { QueueEntry, ReplicaHealth, StoreObserver } from '../../lock-store.js';
+import type { Mark } from '../../support/marked-grant.js';
 import type { ServerClock } from '../../support/server-clock.js';
 import type { LogArchive, SharedLogs } from '../../support/shared-logs.js';
 
@@ -56,6 +57,10 @@ export interface NodeRequest {
   readonly newOwner?: string;
   /** For a `markDone` or `isDone`: the name of the work. */
   readonly work?: string;
+  /** For an `acquire` or `queue`: if the key has one of these marks, the node refuses, and changes nothing. Not empty. */
+  readonly unlessMarked?: readonly string[];
+  /** For a `release` or `undo`: the node writes these marks first. A repetition also succeeds. Not empty. */
+  readonly marks?: readonly Mark[];
 }
 
 /** Where an attempt joins the queue: at the end, unless it says otherwise. */
@@ -88,7 +93,7 @@ const HOLDER_VERBS = new Set<NodeVerb>(['renew', 'renewShared', 'release', 'unsh
 export const TIMEOUTS_PER_TTL = 3;
 
 export type NodeReply = (SuccessReply | RefusalReply | QuarantineReply) & {
-  /** The clock of the server, in ms since 1970. Only for an `isDone` or `ping`. */
+  /** The clock of the server, in ms since 1970. Only for an `isDone`, a `ping`, or with `unlessMarked`. */
   readonly serverMs?: number;
 };
 
@@ -113,6 +118,8 @@ export interface RefusalReply {
   readonly token: number;
   /** Only for an `acquire`, `queue` or `share`. */
   readonly holder?: { readonly owner: string; readonly remainingMs: number };
+  /** Instead of `holder`: those of `unlessMarked` that the key has. */
+  readonly marks?: readonly string[];
   /** As in a `SuccessReply`. */
   readonly lastDone?: string;
 }

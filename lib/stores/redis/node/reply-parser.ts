@@ -35,6 +35,13 @@ export class ReplyParser {
   }
 
   parse(request: NodeRequest, reply: unknown): NodeReply | Failure {
+    if (!request.unlessMarked) return this.#parsePlain(request, reply);
+    if (!Array.isArray(reply) || reply.length !== 2) return unexpectedReply(reply);
+    const parsed = this.#foundMarks(request.unlessMarked, reply[1]) ?? this.#parsePlain(request, reply[1]);
+    return 'reason' in parsed ? parsed : (this.#withClock(parsed, reply[0]) ?? unexpectedReply(reply));
+  }
+
+  #parsePlain(request: NodeRequest, reply: unknown): NodeReply | Failure {
     const value = this.#integer(reply);
     if (value !== undefined && this.#isExpected(request, value)) {
       return { status: 'yes', token: value };
@@ -141,6 +148,14 @@ export class ReplyParser {
     const remainingMs = this.#integer(value[1]);
     if (owner === undefined || remainingMs === undefined || remainingMs < NO_EXPIRY) return undefined;
     return { status: 'no', token: 0, holder: { owner, remainingMs } };
+  }
+
+  #foundMarks(names: readonly string[], reply: unknown): NodeReply | undefined {
+    if (!Array.isArray(reply) || reply.length !== 2 || this.#integer(reply[0]) !== FOUND) return undefined;
+    const places: unknown = reply[1];
+    if (!Array.isArray(places) || places.length === 0) return undefined;
+    const marks = places.flatMap((place) => names[this.#integer(place) ?? -1] ?? []);
+    return marks.length === places.length ? { status: 'no', token: 0, marks } : undefined;
   }
 
   #readiness(status: number | undefined): NodeReply | undefined {

@@ -1,4 +1,5 @@
 import { LockUnavailableError } from '../../../common/errors.js';
+import type { Failure } from '../../../common/failure.js';
 import type { AcquireResult } from '../../lock-store.js';
 import type { HandOffListener, LockNode, NodeReply, NodeRequest, RefusalReply } from '../node/lock-node.js';
 import { READERS } from '../node/reader-lua.js';
@@ -18,10 +19,13 @@ const MISSED_RENEWAL_MS = 1000;
  *
  * An attempt needs only the fastest majority. If two attempts each get some of the fast nodes, `SplitVotes` limits
  * how long they wait for a slow one.
+ *
+ * With `unlessMarked`, each node that grants the key lacks those marks, so no majority has confirmed one. The grant still
+ * waits for all nodes, like an `IsDoneRequest`, because the mark of a minority also shows that the work is done.
  */
 export class AcquireRequest extends QuorumRequest<AcquireResult> {
-  /** `granted`: a majority granted the key, but the second round may still fail. */
-  #state: 'voting' | 'granted' | 'failed' = 'voting';
+  /** `granted`: a majority granted the key, but the second round may still fail. `marked`: a node has found a mark. */
+  #state: 'voting' | 'granted' | 'failed' | 'marked' = 'voting';
   readonly #sentAt = this.group.splitVotes?.now() ?? 0;
   #cancelTimer: (() => void) | undefined;
 
@@ -37,16 +41,24 @@ export class AcquireRequest extends QuorumRequest<AcquireResult> {
   }
 
   override onLateReply(node: LockNode, reply: NodeReply): void {
-    if (this.#state === 'failed' && reply.status === 'yes') this.#undo(node);
+    if ((this.#state === 'failed' || this.#state === 'marked') && reply.status === 'yes') this.#undo(node);
+  }
+
+  override onFailure(node: LockNode, failure: Failure): void {
+    if (this.#state === 'marked') this.#undo(node);
+    super.onFailure(node, failure);
   }
 
   protected override countVotes(): AcquireResult | undefined {
     const { yes, no, pending } = this;
     const { quorum } = this.group;
     this.#cancelTimer?.();
-    if (this.#state === 'failed') for (const { node } of yes.splice(0)) this.#undo(node);
+    const { unlessMarked } = this.request;
+    if (this.#state === 'failed' || this.#state === 'marked') for (const { node } of yes.splice(0)) this.#undo(node);
     if (this.#state !== 'voting') return undefined;
-    if (yes.length >= quorum) return this.#chooseToken();
+    const marks = no.at(-1)?.reply.marks;
+    if (marks) return this.#refuseAsMarked(marks);
+    if (yes.length >= quorum) return unlessMarked && pending > 0 ? undefined : this.#chooseToken();
     if (yes.length + pending >= quorum) return this.#waitForPending();
     if (yes.length + no.length + pending < quorum) throw new LockUnavailableError(this.request.key, this.failures);
     const { holder, votes } = findLeadingHolder(no);
@@ -101,6 +113,19 @@ export class AcquireRequest extends QuorumRequest<AcquireResult> {
     this.handOffs?.attemptAnswered(this.request.owner);
     this.handOffs?.forget(this.request.owner);
     return { acquired: true, fencingToken };
+  }
+
+  /** The pending nodes nearly always have the mark too, so they get an `undo` only if they don't refuse. */
+  #refuseAsMarked(marks: readonly string[]): AcquireResult {
+    const { key, owner, queuePlace } = this.request;
+    this.#state = 'marked';
+    for (const { node } of this.yes.splice(0)) this.#undo(node);
+    for (const node of this.group.nodes)
+      if (this.failures.some((failure) => failure.node === node.name)) this.#undo(node);
+    this.handOffs?.forget(owner);
+    // The node has changed nothing, so the previous attempt still has its place, or the key itself.
+    if (queuePlace?.previousOwner !== undefined) this.handOffs?.onUnwanted?.(key, queuePlace.previousOwner);
+    return { acquired: false, marks };
   }
 
   #refuse(isSplit: boolean, holder: string | undefined): AcquireResult {

@@ -145,7 +145,11 @@ describe('The lock scripts on a real server', () => {
       const minToken = verb === 'repair' && random.chance(0.3) ? 0 : random.pick([LOW, HIGH]) + random.below(20);
       const ttlMs = shortly ? 0 : TTL_MS + random.below(3) * ELAPSED_MS;
       const [key, owner, newOwner] = [random.pick(KEYS), random.pick(OWNERS), random.pick(OWNERS)];
-      return { ...request(verb, key, owner, { ttlMs, minToken, work: random.pick(WORK) }), newOwner };
+      const plain = { ...request(verb, key, owner, { ttlMs, minToken, work: random.pick(WORK) }), newOwner };
+      const names = random.pick([['v'], ['w'], WORK]);
+      if (verb === 'acquire' && random.chance(0.3)) return { ...plain, unlessMarked: names };
+      const marks = names.map((name) => ({ name, rememberForMs: TTL_MS }));
+      return verb === 'release' && random.chance(0.5) ? { ...plain, marks } : plain;
     }
 
     /** Remaining times decrease while the test runs. Everything else must be equal. */
@@ -161,7 +165,8 @@ describe('The lock scripts on a real server', () => {
 
     function timeless(reply: NodeReply): unknown {
       if (reply.status === 'quarantined') return reply.status;
-      return [reply.status, reply.token, reply.lastDone, (reply.status === 'yes' ? reply.state : reply.holder)?.owner];
+      const details = reply.status === 'yes' ? [reply.state?.owner] : [reply.holder?.owner, reply.marks];
+      return [reply.status, reply.token, reply.lastDone, ...details];
     }
 
     function expectSameTime(realMs: number, modelMs: number): void {

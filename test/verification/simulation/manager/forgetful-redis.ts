@@ -48,7 +48,7 @@ export class ForgetfulNode extends ModelNode {
   serveWithMarker(request: NodeRequest, known: string): NodeReply {
     const { verb, key, work = '' } = request;
     const asksForData = verb === 'acquire' || verb === 'queue' || (verb === 'isDone' && !this.isDone(key, work));
-    const remainingMs = asksForData ? this.#remainingQuarantine(known) : 0;
+    const remainingMs = asksForData && !this.refuseAsMarked(request) ? this.#remainingQuarantine(known) : 0;
     if (remainingMs <= 0) return this.serve(request);
     const owner = verb === 'isDone' ? undefined : this.holder(key);
     if (owner === undefined) return { status: 'quarantined', remainingMs };

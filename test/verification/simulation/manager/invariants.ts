@@ -1,6 +1,7 @@
 import { parallelOption, semaphoreOf } from '../../../../lib/common/lock-key.js';
 import type { Lock } from '../../../../lib/locks/lock.js';
-import type { RenewalRequest, SharedLocks } from '../../../../lib/stores/lock-store.js';
+import type { AcquireResult, RenewalRequest, SharedLocks } from '../../../../lib/stores/lock-store.js';
+import type { MarkedGrant } from '../../../../lib/stores/support/marked-grant.js';
 import { RedlockStore } from '../../../../lib/stores/redis/redlock.store.js';
 import { showGrant, type Grant, type InvariantChecker, type Lease } from '../../invariants/invariant-checker.js';
 import type { SimulatedProcess } from '../simulated-process.js';
@@ -195,6 +196,9 @@ export class LeaderChecker {
 /** Checks that named work does not run again once it is confirmed as done, and that only completed work counts as done. Several keys are joined by `+`. */
 export class CompletionChecker {
   readonly #completed = new Set<string>();
+  /** The last start of each piece of work under a valid lock. */
+  readonly #lastStarts = new Map<string, Hold>();
+  #hasLostData = false;
   readonly #confirmed = new Map<string, { readonly key: string; readonly work: string }>();
 
   constructor(
@@ -207,9 +211,19 @@ export class CompletionChecker {
   started(hold: Hold, work: string): void {
     const name = `${hold.lock.keys.join('+')} ${work}`;
     // A paused process can start the work when its lock is lost. Only fencing tokens help against that.
-    if (this.#confirmed.has(name) && hold.isValidAt(this.nowMs())) {
-      this.report(`completed work was granted again: ${name}, to ${String(hold)}`);
-    }
+    if (!hold.isValidAt(this.nowMs())) return;
+    this.#lastStarts.set(name, hold);
+    if (this.#confirmed.has(name)) this.report(`completed work was granted again: ${name}, to ${String(hold)}`);
+  }
+
+  /** Call this when a release has confirmed the marks. The next holder can have got the key before that answer. */
+  releasedAsDone(hold: Hold, work: string): void {
+    const key = hold.lock.keys.join('+');
+    const last = this.#lastStarts.get(`${key} ${work}`) ?? hold;
+    const isLater = last.lock.fencingToken > hold.lock.fencingToken;
+    if (isLater && !this.#hasLostData)
+      this.report(`completed work was granted again: ${key} ${work}, to ${String(last)}`);
+    this.confirmed(key, work);
   }
 
   completed(key: string, work: string): void {
@@ -228,6 +242,7 @@ export class CompletionChecker {
   }
 
   dataLost(): void {
+    this.#hasLostData = true;
     for (const [name, { key, work }] of this.#confirmed)
       if (!this.mustRemember(key, work)) this.#confirmed.delete(name);
   }
@@ -300,6 +315,8 @@ export class CheckedStore extends RedlockStore {
   /** The owners for which a renewal was requested. */
   readonly renewingOwners = new Set<string>();
   readonly #released = new Set<string>();
+  /** A release with marks is repeated until it has an answer, and its key is renewed meanwhile. */
+  readonly #marking = new Set<string>();
 
   constructor(...args: ConstructorParameters<typeof RedlockStore>) {
     super(...args);
@@ -320,6 +337,21 @@ export class CheckedStore extends RedlockStore {
     Object.defineProperty(this, 'shared', { value: checked });
   }
 
+  override acquire(...args: Parameters<RedlockStore['acquire']>): Promise<AcquireResult> {
+    const [key, owner] = args;
+    return super.acquire(...args).then((result) => {
+      if (!result.acquired || !result.marks) return result;
+      const { marks } = result;
+      const releaseWith: MarkedGrant['releaseWith'] = async (...release) => {
+        this.#marking.add(`${key} ${owner}`);
+        const isOwner = await marks.releaseWith(...release).finally(() => this.#marking.delete(`${key} ${owner}`));
+        this.#released.add(`${key} ${owner}`);
+        return isOwner;
+      };
+      return { ...result, marks: { ...marks, releaseWith } };
+    });
+  }
+
   override async renew(key: string, owner: string, ttlMs: number): Promise<boolean> {
     this.#checkRenewal(key, owner);
     const isRenewed = await super.renew(key, owner, ttlMs);
@@ -337,7 +369,7 @@ export class CheckedStore extends RedlockStore {
 
   override release(...args: Parameters<RedlockStore['release']>): Promise<boolean> {
     const [key, owner] = args;
-    this.#released.add(`${key} ${owner}`);
+    if (!this.#marking.has(`${key} ${owner}`)) this.#released.add(`${key} ${owner}`);
     return super.release(...args);
   }
 

@@ -86,6 +86,8 @@ export class NodeConnection implements LockNode {
   });
   /** A request has timed out, and the node has not answered since. */
   #isHanging = false;
+  /** Set while corked. Reads of marks rely on being one script, which is answered as a whole or not at all. */
+  #corkedReads: { serve(): NodeReply; onReply(reply: NodeReply): void }[] | undefined;
 
   constructor(
     readonly name: string,
@@ -115,10 +117,28 @@ export class NodeConnection implements LockNode {
       if (call.timedOut) handler.onLateReply(this, reply);
       else handler.onReply(this, reply);
     };
+    const serve = this.prepare(request);
+    const onReply = (reply: NodeReply): void =>
+      this.screen(request, reply, (screened) => this.#onReply(call, () => deliver(screened)));
+    if (request.verb === 'isDone' && this.#corkedReads) return void this.#corkedReads.push({ serve, onReply });
     this.link.send(
-      this.prepare(request),
-      (reply) => this.screen(request, reply, (screened) => this.#onReply(call, () => deliver(screened))),
+      serve,
+      onReply,
       request.verb === 'renew' || request.verb === 'renewShared' ? this.#renewalDelayMs() : 0,
+    );
+  }
+
+  cork(): void {
+    this.#corkedReads = [];
+  }
+
+  uncork(): void {
+    const reads = this.#corkedReads ?? [];
+    this.#corkedReads = undefined;
+    if (reads.length === 0) return;
+    this.link.send(
+      () => reads.map(({ serve }) => serve()),
+      (replies) => reads.forEach(({ onReply }, index) => onReply(replies[index]!)),
     );
   }
 

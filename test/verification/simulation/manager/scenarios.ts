@@ -3,7 +3,7 @@ import type { LockLostError } from '../../../../lib/common/errors.js';
 import type { Runtime } from '../../../../lib/common/runtime.js';
 import { Lock } from '../../../../lib/locks/lock.js';
 import type { TransferOptions } from '../../../../lib/locks/lock.options.js';
-import type { LockNode, ReplyHandler } from '../../../../lib/stores/redis/node/lock-node.js';
+import type { LockNode, NodeRequest, ReplyHandler } from '../../../../lib/stores/redis/node/lock-node.js';
 import type { Mutated } from '../campaign.js';
 import type { SimulatedProcess } from '../simulated-process.js';
 import type { ModelNode } from '../tokens/model-node.js';
@@ -12,8 +12,10 @@ import {
   EndlessMinHoldNode,
   FirstReleaseNode,
   UnwrittenTokenNode,
+  LateMarkNode,
   NewestReaderNode,
   RecreatingRenewalNode,
+  UncheckedPickupNode,
   UncheckedReleaseNode,
   UncheckedTransferNode,
 } from '../tokens/mutations.js';
@@ -101,6 +103,7 @@ export const SCENARIOS: readonly Scenario[] = [
   { name: 'manager with several keys beside other locks on three nodes', nodes: 3, runs: 50, severalKeys: true },
   { name: 'manager with once on one Redis', nodes: 1, runs: 200, once: true },
   { name: 'manager with once on three nodes', nodes: 3, runs: 100, once: true },
+  { name: 'manager with once at a hot key', runs: 100, once: true, hotKey: true },
   { name: 'manager with slots on one Redis', nodes: 1, runs: 200, slots: true },
   { name: 'manager with slots on three nodes', nodes: 3, runs: 100, slots: true },
   { name: 'manager with readers on one Redis', nodes: 1, runs: 200, shared: true },
@@ -228,14 +231,14 @@ function withLeakedListeners(connection: NodeConnection): LockNode {
 }
 
 /** Counts a node that failed to mark work as done as if it had confirmed the mark. */
-function withUnconfirmedMarks(connection: NodeConnection): LockNode {
+function withUnconfirmedMarks(connection: NodeConnection, writesMarks: (request: NodeRequest) => boolean): LockNode {
   return withMethod(connection, 'send', (request, timeoutMs, handler, skipIfDown) => {
     const confirming: ReplyHandler = {
       onReply: (node, reply) => handler.onReply(node, reply),
       onFailure: (node) => handler.onReply(node, { status: 'yes', token: 0 }),
       onLateReply: (node, reply) => handler.onLateReply(node, reply),
     };
-    connection.send(request, timeoutMs, request.verb === 'markDone' ? confirming : handler, skipIfDown);
+    connection.send(request, timeoutMs, writesMarks(request) ? confirming : handler, skipIfDown);
   });
 }
 
@@ -311,7 +314,33 @@ export const MUTATIONS: readonly Mutated<Scenario>[] = [
     runs: 1000,
     once: true,
     dataLoss: false,
-    connection: withUnconfirmedMarks,
+    connection: (connection) => withUnconfirmedMarks(connection, ({ verb }) => verb === 'markDone'),
+  },
+  {
+    name: 'manager with once, release with marks confirmed by a minority',
+    breaks: 'completed work was granted again',
+    nodes: 3,
+    runs: 1000,
+    once: true,
+    dataLoss: false,
+    connection: (connection) => withUnconfirmedMarks(connection, ({ marks }) => marks !== undefined),
+  },
+  {
+    name: 'manager with once, key freed before its marks are written',
+    breaks: 'completed work was granted again',
+    runs: 200,
+    once: true,
+    dataLoss: false,
+    Node: LateMarkNode,
+  },
+  {
+    name: 'manager with once, marks not read at the pickup',
+    breaks: 'completed work was granted again',
+    nodes: 1,
+    runs: 200,
+    once: true,
+    dataLoss: false,
+    Node: UncheckedPickupNode,
   },
   {
     name: 'manager with slots, release without owner check',

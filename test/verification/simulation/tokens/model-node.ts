@@ -41,7 +41,7 @@ export class ModelNode {
   protected readonly fences = new Map<string, Entry<number>>();
   readonly #queues = new Map<string, Entry<string>>();
   /** Completed work, by key and name. */
-  readonly #marks = new Map<string, Entry<true>>();
+  readonly #marks = new Map<string, Entry<string>>();
   readonly #lastDone = new Map<string, Entry<string>>();
   /** The readers that hold a key, with their ends. Only valid while the lock is `READERS`. */
   readonly #readers = new Map<string, Map<string, number>>();
@@ -59,6 +59,33 @@ export class ModelNode {
   ) {}
 
   serve(request: NodeRequest): NodeReply {
+    return this.refuseAsMarked(request) ?? this.#markBeforeRelease(request) ?? this.#serveVerb(request);
+  }
+
+  /** Returns the reply to an attempt if the key has one of its marks. */
+  protected refuseAsMarked({ key, unlessMarked = [] }: NodeRequest): NodeReply | undefined {
+    const marks = unlessMarked.filter((name) => this.isDone(key, name));
+    return marks.length > 0 ? { status: 'no', token: 0, marks } : undefined;
+  }
+
+  /** Writes the marks of a release. Returns a reply only if the owner does not hold the key. */
+  #markBeforeRelease(request: NodeRequest): NodeReply | undefined {
+    const { key, owner, marks } = request;
+    if (!marks) return undefined;
+    if (this.holder(key) !== owner) {
+      return this.read(this.#marks, `${key} ${marks[0]!.name}`) === owner ? DONE : this.refuseNonOwner(request);
+    }
+    for (const { name, rememberForMs } of marks) this.writeMark(key, name, rememberForMs, owner);
+    return undefined;
+  }
+
+  /** @param owner only for a mark that a release has written */
+  protected writeMark(key: string, work: string, ms: number, owner = ''): void {
+    this.write(this.#marks, `${key} ${work}`, owner, ms);
+    this.write(this.#lastDone, key, work, ms);
+  }
+
+  #serveVerb(request: NodeRequest): NodeReply {
     switch (request.verb) {
       case 'acquire':
         return this.#acquire(request);
@@ -116,7 +143,7 @@ export class ModelNode {
   }
 
   isDone(key: string, work: string): boolean {
-    return this.read(this.#marks, `${key} ${work}`) === true;
+    return this.read(this.#marks, `${key} ${work}`) !== undefined;
   }
 
   /** Returns the ms until the lock expires, or -2 if there is none, like PTTL. */
@@ -263,8 +290,7 @@ export class ModelNode {
   }
 
   private markDone({ key, work = '', ttlMs }: NodeRequest): NodeReply {
-    this.write(this.#marks, `${key} ${work}`, true, ttlMs);
-    this.write(this.#lastDone, key, work, ttlMs);
+    this.writeMark(key, work, ttlMs);
     return DONE;
   }
 

@@ -97,3 +97,27 @@ export class FirstReleaseNode extends ModelNode {
     return new Map();
   }
 }
+
+/** Frees the key first, and writes the marks of that release only after the next request. */
+export class LateMarkNode extends ModelNode {
+  #pending: (() => void)[] = [];
+
+  override serve(request: NodeRequest): NodeReply {
+    const pending = this.#pending.splice(0);
+    const reply = super.serve(request);
+    for (const write of pending) write();
+    return reply;
+  }
+
+  protected override writeMark(key: string, work: string, ms: number, owner?: string): void {
+    if (owner === undefined) super.writeMark(key, work, ms);
+    else this.#pending.push(() => super.writeMark(key, work, ms, owner));
+  }
+}
+
+/** Looks for marks when an attempt joins the queue, but not when the next one picks the key up. */
+export class UncheckedPickupNode extends ModelNode {
+  protected override refuseAsMarked(request: NodeRequest): NodeReply | undefined {
+    return request.queuePlace?.previousOwner === undefined ? super.refuseAsMarked(request) : undefined;
+  }
+}

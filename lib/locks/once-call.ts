@@ -1,0 +1,144 @@
+import { isTemporary, LockBusyError, LockDoneError } from '../common/errors.js';
+import type { LockStore } from '../stores/lock-store.js';
+import type { MarkedGrant } from '../stores/support/marked-grant.js';
+import type { Keys } from './acquiring/acquirer.js';
+import { MarkQuery } from './acquiring/mark-query.js';
+import type { Waiters } from './acquiring/waiters.js';
+import { marksToRead, marksToWrite, type CompletedWork, type KnownMarks } from './completed-work.js';
+import type { HeldLock } from './holding/held-lock.js';
+import type { LockSettings } from './lock.options.js';
+import type { TransactionCall } from './transactions/transaction-call.js';
+
+interface OnceContext {
+  readonly store: Pick<LockStore, 'combinesMarks'>;
+  readonly completedWork: CompletedWork;
+  readonly waiters: Pick<Waiters, 'nextCall'>;
+}
+
+/** What the call for the lock does itself. */
+export interface OnceSource {
+  readonly transaction: TransactionCall | undefined;
+  readonly isTransferred: boolean;
+  acquire(settings: LockSettings): Promise<HeldLock>;
+  /** Returns what is left of the wait, in ms. */
+  waitMs(): number;
+  backOff(failures: number): Promise<void>;
+}
+
+/**
+ * Gets the lock of a call with `once`, unless its work is done.
+ *
+ * A store with `combinesMarks` looks for the marks with each attempt, and writes them with the release. With any other,
+ * the call looks before the grant, which usually saves it, and after it, when nobody else can add a mark.
+ */
+export class OnceCall {
+  #granted: { readonly grant: MarkedGrant; readonly known: KnownMarks } | undefined;
+
+  constructor(
+    private readonly context: OnceContext,
+    private readonly keys: Keys,
+    private readonly settings: LockSettings,
+    private readonly source: OnceSource,
+  ) {}
+
+  /** @throws LockDoneError, and the errors of `source` */
+  async acquire(): Promise<HeldLock> {
+    const { keys, settings, source } = this;
+    const { store, waiters } = this.context;
+    // A transaction may lend some of the keys, so that no attempt asks for the first one.
+    const isCombined = store.combinesMarks === true && !source.transaction && !source.isTransferred;
+    let names = isCombined ? [...marksToRead(keys, settings), ...(settings.marksToPrefetch ?? [])] : [];
+    // Behind other calls of this process, the first attempt can be far away.
+    if (!isCombined || waiters.nextCall(keys[0])) await this.#refuseDone().catch(this.#throwUnlessWaiting);
+    for (let round = 0, failures = 0; ; round++) {
+      const markQuery = names.length > 0 ? new MarkQuery(keys[0], names) : undefined;
+      const lock = await this.#acquireKeys(round === 0 ? settings.waitMs : source.waitMs(), markQuery);
+      if (!lock) {
+        // These marks say something else, for example that the work of another set of keys is done.
+        names = names.filter((name) => !markQuery!.found!.includes(name));
+        continue;
+      }
+      // Nobody else can have done the work of a transferred lock.
+      if (source.isTransferred) return lock;
+      try {
+        await this.#checkGrant(lock, markQuery);
+        return lock;
+      } catch (error) {
+        await lock.release();
+        this.#throwUnlessWaiting(error);
+      }
+      await source.backOff(failures++);
+    }
+  }
+
+  /** Marks the work as done with the release of its lock. Returns undefined if the marks need requests of their own. */
+  releaseAsDone(lock: HeldLock, onUnmarked: (error: unknown) => void): Promise<boolean> | undefined {
+    if (!this.#granted) return undefined;
+    const { grant, known } = this.#granted;
+    return lock.releaseAsDone({ grant, marks: marksToWrite(this.keys, this.settings, known), onUnmarked });
+  }
+
+  /** Resolves with undefined if marks have refused an attempt, but don't show that the work is done. */
+  async #acquireKeys(waitMs: number, markQuery: MarkQuery | undefined): Promise<HeldLock | undefined> {
+    try {
+      return await this.source.acquire({ ...this.settings, waitMs, markQuery });
+    } catch (error) {
+      if (markQuery?.found)
+        return void (await this.#checkFound(markQuery.names, markQuery.found).catch(this.#throwUnlessWaiting));
+      if (!(error instanceof LockBusyError)) throw error;
+      const { former, waitMs: wholeWaitMs } = this.settings;
+      const hasUnreadMarks = markQuery && (!markQuery.isAnswered || former !== undefined);
+      // The holder may have done the work, and keep the key because of its `minHold`.
+      if (hasUnreadMarks || (error.released && wholeWaitMs > 0)) await this.#refuseDone();
+      throw error;
+    }
+  }
+
+  /**
+   * One node of several can lack a mark that the others have. That must not make the work count as done. The opposite
+   * error does no harm, because the next attempt looks for the missing marks again.
+   */
+  async #checkFound(names: readonly string[], found: readonly string[]): Promise<void> {
+    const asReported: KnownMarks = new Map(names.map((name) => [name, found.includes(name)]));
+    if ((await this.#findDoneName(asReported)) === undefined) return;
+    await this.#refuseDoneName(new Map(found.map((name) => [name, true])));
+  }
+
+  async #checkGrant(lock: HeldLock, markQuery: MarkQuery | undefined): Promise<void> {
+    const grant = markQuery?.grantOf(lock);
+    const known: KnownMarks = new Map(grant?.hasNoMarks ? markQuery!.names.map((name) => [name, false]) : []);
+    this.source.transaction?.refuseDone(this.keys, this.settings);
+    await this.#refuseDoneName(known);
+    this.#granted = grant && { grant, known };
+  }
+
+  async #refuseDone(): Promise<void> {
+    const { keys, settings } = this;
+    this.source.transaction?.refuseDone(keys, settings);
+    await this.context.completedWork.refuseDone(keys, settings.once!, settings);
+  }
+
+  async #refuseDoneName(known: KnownMarks): Promise<void> {
+    const name = await this.#findDoneName(known);
+    if (name !== undefined) throw new LockDoneError(this.keys[0], name);
+  }
+
+  /** Returns the name or the alias under which the work is done. */
+  async #findDoneName(known: KnownMarks): Promise<string | undefined> {
+    const { once, aliases = [], ttlMs, former, usesFirstKeyOnly = false } = this.settings;
+    const names = [once!, ...aliases];
+    const isDone = (name: string): Promise<boolean> =>
+      this.context.completedWork.isDone(this.keys, name, {
+        ttlMs,
+        former,
+        known,
+        usesFirstKeyOnly: usesFirstKeyOnly || name !== once,
+      });
+    const answers = await Promise.all(names.map(isDone));
+    return names.find((_, index) => answers[index]);
+  }
+
+  readonly #throwUnlessWaiting = (error: unknown): void => {
+    if (!isTemporary(error) || this.source.waitMs() === 0) throw error;
+  };
+}
