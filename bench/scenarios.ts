@@ -67,6 +67,12 @@ export const SCENARIOS: readonly Scenario[] = [
     run: async (settings) => (await import('./scenarios/uncontended.js')).lockNewKeysSteadilyOnLts(settings),
   },
   {
+    name: 'round-trips',
+    nodes: 3,
+    server: 'postgres',
+    run: async (settings) => (await import('./scenarios/round-trips.js')).countRoundTrips(settings),
+  },
+  {
     name: 'handoff',
     nodes: 1,
     run: async (settings) => (await import('./scenarios/handoff.js')).handOff(settings),
