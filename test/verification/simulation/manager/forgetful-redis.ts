@@ -93,6 +93,9 @@ export class AnonymousNode extends ForgetfulNode {
 export class WitnessConnection extends NodeConnection {
   readonly #witness: DataWitness;
   readonly #openComparisons = new Set<(error: Error) => void>();
+  #awaitsComparison = false;
+  /** The link can reorder replies. On a real connection, those of these requests arrive before that of the comparison. */
+  readonly #servedEarly = new WeakSet<NodeRequest>();
 
   constructor(
     name: string,
@@ -107,7 +110,11 @@ export class WitnessConnection extends NodeConnection {
       new Promise((resolve, reject) => {
         if (answersAtOnce) return resolve(redis.compareOrigin(known));
         this.#openComparisons.add(reject);
-        link.send(() => redis.compareOrigin(known), resolve);
+        this.#awaitsComparison = true;
+        link.send(() => {
+          this.#awaitsComparison = false;
+          return redis.compareOrigin(known);
+        }, resolve);
       });
     const client = {
       get status() {
@@ -141,14 +148,17 @@ export class WitnessConnection extends NodeConnection {
   protected override prepare(request: NodeRequest): () => NodeReply {
     const { marker } = this.#witness;
     this.#witness.retryIfFailed();
-    return () => this.redis.serveWithMarker(request, marker);
+    return () => {
+      if (this.#awaitsComparison) this.#servedEarly.add(request);
+      return this.redis.serveWithMarker(request, marker);
+    };
   }
 
   protected override screen(
     request: NodeRequest,
     reply: NodeReply,
     deliver: (reply: NodeReply | Failure) => void,
-    isEarly = false,
+    isEarly = this.#servedEarly.has(request),
   ): void {
     const witness = this.#witness;
     if (witness.pending) return void witness.pending.then(() => this.screen(request, reply, deliver, true));
