@@ -2,6 +2,7 @@ import { LockError } from './lock-error.js';
 import { toPrintable } from './printable.js';
 
 const LONGEST_SHOWN = 80;
+const LONGEST_HEADLINE = 200;
 /** A long error keeps this many characters at each end, so that its stack still shows where it was thrown. */
 const KEPT_OF_ERROR = 2000;
 const SERVER_URL = /\b(?!file:|webpack:)[a-z][a-z\d+]{0,19}:\/\/\S+/gi;
@@ -21,10 +22,12 @@ const PASSWORD_TO_END_OF_LINE = /((?:password|passwd|pwd)(?:\s*=|":)).*/gi;
 const LABELED_SECRET = /(?=\S)(?<=(?:password|secret): *|(?:secret|token)(?:=|": *")|Bearer (?=\S{16}))\S+/gi;
 /** As in `user:secret@host`. A path such as `file:///app/@nestjs` is none. */
 const PASSWORD_BEFORE_HOST = /:[^\s"/\\]{1,200}@/g;
+const ERROR_NAME = /^\w*(?:Error|Exception)(?:: |$)/i;
 const ERROR_FIELDS = ['code', 'message', 'error', 'err'];
 
-function shorten(text: string): string {
-  return text.length > LONGEST_SHOWN ? `${text.slice(0, LONGEST_SHOWN)}…` : text;
+/** Keeps at most `length` characters before the ellipsis, and no half of a surrogate pair. */
+export function shorten(text: string, length = LONGEST_SHOWN): string {
+  return text.length > length ? `${text.substring(0, length).replace(/\p{Surrogate}$/u, '')}…` : text;
 }
 
 export function quote(text: string): string {
@@ -67,6 +70,16 @@ export function summaryOf(error: unknown): string {
   } catch {
     return 'an error without a text';
   }
+}
+
+/** Returns the class of an error and the first line of its `summaryOf`, as in `RangeError: Too many`. */
+export function headlineOf(error: unknown): string {
+  const [line] = summaryOf(error)
+    .replace(ERROR_NAME, '')
+    .trim()
+    .split(/[\r\n]/, 1);
+  const type = (error as object | null)?.constructor?.name || 'Error';
+  return shorten(line ? `${type}: ${line}` : type, LONGEST_HEADLINE);
 }
 
 /** Each error of the application passes this function. It cuts last, because a part of a secret is not recognized. */

@@ -47,6 +47,8 @@ export interface JobRun {
   readonly durationMs?: number;
   /** The class of the error that a failed run has thrown. */
   readonly error?: string;
+  /** The first line of its message, shortened, and with secrets hidden as in the log. */
+  readonly errorMessage?: string;
   /** Counts the runs for one scheduled time, from 1. Only with `catchUp`, and after `retryJob()`. */
   readonly attempt?: number;
   /** The run has passed its lock to another process with `lock.transfer()`. */
@@ -216,7 +218,8 @@ function withLostCall(incomplete: IncompleteRun | undefined, runs: readonly RunE
 }
 
 function toRun({ type, run, mode }: RunEvent): JobRun {
-  const { key, pod, pid, scheduledAt, startedAt, durationMs, error, attempt, transferred } = run;
+  const { key, pod, pid, scheduledAt, startedAt, durationMs, attempt, transferred } = run;
+  const [error, errorMessage] = run.error?.split(/: (.*)/s) ?? [];
   return {
     result: type as JobRun['result'],
     ...(scheduledAt === undefined ? {} : { scheduledAt: new Date(scheduledAt) }),
@@ -225,6 +228,7 @@ function toRun({ type, run, mode }: RunEvent): JobRun {
     pid,
     ...(durationMs === undefined ? {} : { durationMs }),
     ...(error === undefined ? {} : { error }),
+    ...(errorMessage ? { errorMessage } : {}),
     ...(attempt === undefined ? {} : { attempt }),
     ...(transferred ? { transferred } : {}),
     ...(mode && JOB_KINDS[mode]?.isLoop && key ? { key } : {}),

@@ -74,7 +74,7 @@ class Jobs {
   @Interval(5 * MINUTE_MS)
   async interval(): Promise<void> {
     await sleep(50);
-    throw new RangeError('secret');
+    throw new RangeError('password=secret');
   }
 
   @Cron('0 0 1 1 *', { timeZone: 'Asia/Kolkata' })
@@ -153,13 +153,13 @@ describe('Scheduled jobs with a lock', () => {
     expect(store.calls).toMatchObject({ appendToLog: 4 * 3 + 1, readLogs: 10 * 10 + 3 + 2 });
   });
 
-  it('record the class of an error, but not its message', async () => {
+  it('record an error without its secrets', async () => {
     jest.useRealTimers();
     class Frequent {
       @Interval(50)
       @WithLock('frequent')
       async run(): Promise<void> {
-        throw new RangeError('secret');
+        throw new RangeError('password=secret');
       }
     }
     const instance = await start(Frequent);
