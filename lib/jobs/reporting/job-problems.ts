@@ -1,6 +1,6 @@
 import { findRequestedRun, spanOf, type IncompleteRun } from '../planning/incomplete-run.js';
 import { findCurrentSchedule, findTime, type JobRecord } from '../record/job-record.js';
-import { contains } from '../record/span.js';
+import { contains, type Span } from '../record/span.js';
 import type { NotDoneSpan } from '../record/outcomes.js';
 import { findRequest } from '../record/requested-runs.js';
 import { findDelayedSpans } from '../record/range-retries.js';
@@ -102,6 +102,12 @@ function findHiddenRequest({ record, recent }: Finding): OpenRun[] {
 /** The warning about an overdue job names its run, with the same advice. */
 function findHangingRun({ hanging, overdue }: WatchedJob): Problem[] {
   return hanging && !overdue ? [{ kind: 'hanging run', identity: Number(hanging.startedAt) }] : [];
+}
+
+/** Returns the times of this problem for which no run has started. */
+export function findUnstartedSpan(problem: Problem): Span | undefined {
+  if ('span' in problem) return ['missed', 'skipped'].includes(problem.span.outcome) ? problem.span : undefined;
+  return 'run' in problem && isWithoutRun(problem.run) && !problem.run.requested ? spanOf(problem.run) : undefined;
 }
 
 /** Whether only a person can complete the run. */

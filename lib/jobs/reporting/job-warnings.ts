@@ -4,7 +4,7 @@ import { mapInSlices } from '../storage/slices.js';
 import { toWarnings, type Warning } from './problem-warnings.js';
 import { describeMissedJobs } from './texts/not-done-times.js';
 import { describeRecovery } from './texts/overdue-jobs.js';
-import { findProblems, type Finding, type Problem } from './job-problems.js';
+import { findProblems, findUnstartedSpan, type Finding, type Problem } from './job-problems.js';
 import { LoggedProblems } from './logged-problems.js';
 import { ScheduleWarnings } from './schedule-warnings.js';
 import { findUnnamedSpans, mayGrowAtOnce, withoutNamedTimes } from './unnamed-times.js';
@@ -60,6 +60,8 @@ export class JobWarnings {
     const logged = this.#logged.get(id) ?? new LoggedProblems();
     this.#logged.set(id, logged);
     const news = logged.note(finding, findProblems(finding), mayNameMisses);
+    for (const span of news.map(findUnstartedSpan))
+      if (span) this.context.reporter.jobMissed(job.name, span.first, span.last);
     const describe = (problem: Problem): Warning[] =>
       toWarnings(finding, problem, news, this.context.warnings.commandFlags);
     const recovery = logged.noteRecovery(job) ? [{ job, text: describeRecovery(job.name) }] : [];

@@ -77,6 +77,22 @@ describe('The page on operations', () => {
     await module.close();
   });
 
+  it('shows a provider that sends failed and missed runs to a chat', async () => {
+    const { JobNotifier } = await snippets.claim('class JobNotifier').load<{ JobNotifier: Type }>();
+    using send = jest.spyOn(globalThis, 'fetch').mockResolvedValue(new Response());
+    const imports = [DistributedLockModule.forRoot({ store: new MemoryStore() })];
+    const app = await Test.createTestingModule({ imports, providers: [JobNotifier] }).compile();
+    onTestFinished(() => app.close());
+    const { reporter } = app.get(LockManager).context;
+    for (const result of ['done', 'failed'] as const)
+      reporter.jobEnded({ name: 'Billing.bill', key: 'billing', result, durationMs: 1, error: undefined }, 0);
+    reporter.jobMissed('Billing.bill', 0, 0);
+    expect(send.mock.calls.map(([, request]) => request!.body)).toEqual([
+      '{"text":"Billing.bill: failed"}',
+      '{"text":"Billing.bill: missed 1970-01-01T00:00:00.000Z"}',
+    ]);
+  });
+
   it('shows how to export metrics to Prometheus', async () => {
     type Exporter = { shutdown(): Promise<void> };
     const { exportMetrics } = await snippets
