@@ -19,7 +19,7 @@ const SECTIONS: readonly HelpSection[] = [
   {
     commands: ['jobs'],
     text: `  nestjs-fenced-lock jobs [<name>] [--json]
-  nestjs-fenced-lock jobs <name> [--json] (--check | --forget | --pause | --resume)
+  nestjs-fenced-lock jobs <name> [--json] (--check | --run | --forget | --pause | --resume)
   nestjs-fenced-lock jobs <name> [--json] --retry [--at <time> [--if-incomplete]]
   nestjs-fenced-lock jobs <name> [--json] --retry --at <first>/<last> --if-incomplete
   nestjs-fenced-lock jobs <name> [--json] --resolve [--at <time>]`,
@@ -66,6 +66,7 @@ Lock store, as in forRoot():
     text: `Options of jobs:
   --check                exit with ${EXIT.needsAction} if this job needs a person, or is not found. Without a name,
                          it checks all jobs, and fails if it finds none.
+  --run                  ask an instance to run this job now, for the latest time of its schedule.
   --retry                ask an instance to repeat the failed, lost or missed run of this job.
   --at <time>            with --retry: run this scheduled time instead, also if it is done or was
                          in a pause. Give it with its zone, such as 2027-01-01T03:00Z.

@@ -50,6 +50,7 @@ export interface CliArguments {
   readonly yes: boolean;
   readonly check: boolean;
   readonly forget: boolean;
+  readonly run: boolean;
   readonly retry: boolean;
   readonly ifIncomplete: boolean;
   /** For `--retry`: the scheduled time. */
@@ -103,6 +104,7 @@ export const OPTIONS = {
   'node-timeout': { ...STRING, commands: COMMANDS },
   json: { ...FLAG, commands: ['ls', 'status', 'inspect', 'release', 'jobs'] },
   check: { ...FLAG, commands: ['jobs'] },
+  run: { ...FLAG, commands: ['jobs'] },
   retry: { ...FLAG, commands: ['jobs'] },
   'if-incomplete': { ...FLAG, commands: ['jobs'] },
   at: { ...STRING, multiple: true, commands: ['jobs'] },
@@ -159,8 +161,11 @@ export function parseArguments(args: readonly string[]): CliArguments | undefine
   const [key = '', ...more] = operands;
   if (command === 'ls' && operands.length > 0) throw new UsageError('ls takes no key; use --prefix');
   if (command === 'status' && operands.length > 0) throw new UsageError('status takes no key');
-  const jobActions = [values.retry, values.resolve, values.forget, values.pause, values.resume].filter(Boolean).length;
-  if (jobActions > 1) throw new UsageError('give only one of --retry, --resolve, --forget, --pause and --resume');
+  const jobActions = [values.run, values.retry, values.resolve, values.forget, values.pause, values.resume].filter(
+    Boolean,
+  ).length;
+  if (jobActions > 1)
+    throw new UsageError('give only one of --run, --retry, --resolve, --forget, --pause and --resume');
   if (values.check && jobActions > 0) throw new UsageError('--check only reads jobs, so give it without an action');
   if (values.at !== undefined && !values.retry && !values.resolve)
     throw new UsageError('--at requires --retry or --resolve');
@@ -197,6 +202,7 @@ export function parseArguments(args: readonly string[]): CliArguments | undefine
     json: values.json ?? false,
     yes: values.yes ?? false,
     check: values.check ?? false,
+    run: values.run ?? false,
     retry: values.retry ?? false,
     ifIncomplete: values['if-incomplete'] ?? false,
     at,

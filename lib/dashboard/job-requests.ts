@@ -1,12 +1,17 @@
 import type { LockOptionsError } from '../common/errors.js';
 import { quote } from '../common/redact.js';
 import { commandFor } from '../jobs/reporting/texts/advice.js';
+import type { RunJobResult } from '../jobs/scheduled-jobs.js';
 import type { LockManager } from '../manager/lock-manager.js';
 import type { JobRequest } from './protocol.js';
 import { outcomeOf } from '../jobs/record/past-runs.js';
 
-/** Stores what an operator wants. Returns false if the request no longer applies to the job. */
-export function recordRequest(locks: LockManager, request: JobRequest, client: string): Promise<boolean> {
+/** Stores what an operator wants. Returns false if the request no longer applies to the job, or the result of `runJob`. */
+export function recordRequest(
+  locks: LockManager,
+  request: JobRequest,
+  client: string,
+): Promise<boolean | RunJobResult> {
   const { name } = request;
   if ('at' in request) return locks.retryJob(name, { at: new Date(request.at), ifIncomplete: true });
   if ('first' in request && request.action === 'retry')
@@ -17,6 +22,8 @@ export function recordRequest(locks: LockManager, request: JobRequest, client: s
       return locks.retryJob(name, new Date(request.scheduledAt));
     case 'resolve':
       return locks.resolveJob(name, new Date(request.scheduledAt));
+    case 'run':
+      return locks.runJob(name);
     case 'forget':
       return locks.forgetJob(name);
     case 'pause':

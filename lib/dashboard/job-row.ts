@@ -26,6 +26,7 @@ export function toJobRow(job: ReportedJob, commandFlags: string): JobRow {
     schedule,
     ...(zone && { zone }),
     ...(job.isLoop && { isLoop: true }),
+    ...(job.canRetry && { canRun: true }),
     ...(nextAt ? { nextAt: nextAt.getTime() } : {}),
     ...(lastSuccess ? { lastSuccess: lastSuccess.getTime() } : {}),
     ...(paused && { paused: { by: paused.by, since: paused.since.getTime(), ...(hasRetry && { hasRetry }) } }),

@@ -2,6 +2,11 @@ import type { JobRequest, JobRow } from '../protocol.js';
 import { ConfirmDialog } from './confirm-dialog.js';
 
 const TEXTS = {
+  run: {
+    action: 'Run now',
+    effect: 'runs for the latest time of its schedule, also if that run is completed',
+    outcome: 'is requested',
+  },
   retry: {
     action: 'Run again',
     effect: 'starts from the beginning, unless it is completed by then',
@@ -32,6 +37,13 @@ const TEXTS = {
   resume: { action: 'Resume', effect: 'runs again from its next scheduled time', outcome: 'is resumed' },
 };
 
+const RUN_RESULTS: Readonly<Record<string, string>> = {
+  started: 'is started.',
+  requested: 'is requested. It starts when an instance with this job has seen that, and its key is free.',
+  running: 'is already running, so nothing was requested.',
+  paused: 'is paused, so nothing was requested.',
+};
+
 const RETRY_STARTS = 'The retry starts when an instance with this job is running, and its key is free.';
 const RETRY_WAITS = 'The job is paused, so the retry waits for “Resume”.';
 const RETRY_OF_METHOD = 'The job must itself skip what is done already.';
@@ -51,13 +63,14 @@ export interface JobDialogProps extends JobChange {
   readonly onClose: (outcome?: string) => void;
 }
 
-/** Repeats or resolves runs of a job, or pauses, resumes or forgets the job, after a confirmation. */
+/** Repeats or resolves runs of a job, or runs, pauses, resumes or forgets the job, after a confirmation. */
 export function JobDialog({ request, runs, job, url, onClose }: JobDialogProps) {
   const { name } = request;
   const kind = request.action === 'retry' && 'first' in request ? 'retryAll' : request.action;
   const { action, effect, outcome } = TEXTS[kind];
   const isRetry = request.action === 'retry';
   const describe = (result: string): string => {
+    if (kind === 'run') return `${name} ${RUN_RESULTS[result]}`;
     if (result === 'recorded' && isRetry)
       return `${name}: ${runs} ${outcome}. ${job?.paused ? RETRY_WAITS : RETRY_STARTS}`;
     if (result === 'recorded') return runs ? `${name}: ${runs} ${outcome}.` : `${name} ${outcome}.`;

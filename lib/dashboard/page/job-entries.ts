@@ -29,7 +29,7 @@ export function entriesOf({ runs, missed, hanging }: JobRow): readonly JobEntry[
 
 export function describeEntry(entry: JobEntry): string {
   if ('startedAt' in entry) {
-    const details = [entry.key, entry.error].filter(Boolean).join(', ');
+    const details = [entry.key, entry.error, entry.byHand && 'by hand'].filter(Boolean).join(', ');
     return details === '' ? entry.result : `${entry.result} (${details})`;
   }
   return entry.until === undefined ? entry.result : `${entry.result} until just before ${formatDateTime(entry.until)}`;

@@ -34,8 +34,7 @@ export class JobStarter {
    */
   async act({ id }: KnownJob, { start, due }: Plan): Promise<boolean> {
     const own = this.ownJobs.find(id);
-    const isActive = own?.switch?.isOn === true && this.ownJobs.host!.isReady();
-    if (!isActive || !(start ?? due) || (await this.#isBusy(own)) || this.stopped.aborted) {
+    if (!own || !(start ?? due) || !(await this.canStart(own)) || this.stopped.aborted) {
       this.#waits.delete(id);
       return false;
     }
@@ -43,6 +42,11 @@ export class JobStarter {
     const isHanging = activity.locks.size > 0;
     if (start && !isHanging && this.#now >= activity.pausedUntil && own.trigger.switch()?.isOn) this.#fire(own, start);
     return due !== undefined && this.#noteWait(own, due, isHanging ? 'hanging' : 'unknown');
+  }
+
+  /** Whether this instance runs the job, and its key is free. */
+  async canStart(own: OwnJob): Promise<boolean> {
+    return own.switch?.isOn === true && this.ownJobs.host!.isReady() && !(await this.#isBusy(own));
   }
 
   /** Must be called if the store has not answered, which explains any delay. */

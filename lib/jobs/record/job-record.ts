@@ -72,7 +72,7 @@ export interface Pause {
 export const REQUEST_STATES = ['waiting', 'running', 'lost', 'unscheduled', 'failed', 'done', 'resolved'] as const;
 export const MOST_REQUESTS = 10;
 
-/** A run that an operator has asked for, for a time that has no place in `times` any more. It starts at most once. */
+/** A run that an operator has asked for, apart from the attempts in `times`. It starts at most once. */
 export interface RequestedRun {
   readonly time: number;
   readonly requestedAt: number;

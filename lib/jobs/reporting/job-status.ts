@@ -51,6 +51,8 @@ export interface JobRun {
   readonly errorMessage?: string;
   /** Counts the runs for one scheduled time, from 1. Only with `catchUp`, and after `retryJob()`. */
   readonly attempt?: number;
+  /** An operator has started the run, with `runJob()` or with the retry of a range or of an earlier time. */
+  readonly byHand?: true;
   /** The run has passed its lock to another process with `lock.transfer()`. */
   readonly transferred?: true;
   /** The first key of the call, for a method with `oncePerTick`. Missing if it is too long for the history. */
@@ -230,6 +232,7 @@ function toRun({ type, run, mode }: RunEvent): JobRun {
     ...(error === undefined ? {} : { error }),
     ...(errorMessage ? { errorMessage } : {}),
     ...(attempt === undefined ? {} : { attempt }),
+    ...(run.nextTime === undefined ? {} : { byHand: true }),
     ...(transferred ? { transferred } : {}),
     ...(mode && JOB_KINDS[mode]?.isLoop && key ? { key } : {}),
   };

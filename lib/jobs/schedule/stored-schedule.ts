@@ -2,8 +2,8 @@ import { CronFields } from './cron-fields.js';
 import { inTimeZone, type TimeAfter } from './scheduled-times.js';
 
 /*
- * Reads a schedule of a record without `cron`, which the command line does not have. The result never decides when a job
- * runs. It only lets the outcomes store many times as one span, and times that it lacks are not stored in that way.
+ * Reads a schedule of a record without `cron`, which the command line does not have. It names the time for "run now",
+ * which an instance checks. It also lets the outcomes store many times as one span, except for times that it lacks.
  * Stored spans rely on it, so a later release must return the same times for each text that this one can read.
  */
 

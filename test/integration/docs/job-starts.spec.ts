@@ -4,6 +4,7 @@ import { ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import { DistributedLockModule, LockManager, MemoryStore, type LockDefaults, type LockStore } from 'nestjs-fenced-lock';
 import { FaultyStore } from 'nestjs-fenced-lock/testing';
+import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 import { Snippets } from './snippets.js';
 
@@ -17,20 +18,18 @@ function compile(store: LockStore, classes: ModuleMetadata, defaults: LockDefaul
   return Test.createTestingModule({ imports, ...classes }).compile();
 }
 
-it('The page on scheduled jobs shows a route that starts a job, and reports a refusal', async () => {
-  const { SyncController } = await snippets.claim('class SyncController').load<any>();
+it('The page on scheduled jobs shows a route that runs a job now', async () => {
+  const { CleanupController } = await snippets.claim('class CleanupController').load<any>();
+  const { CleanupService } = await snippets.claim('class CleanupService').load<any>();
   using log = jest.spyOn(console, 'log').mockReturnValue();
-  const store = new FaultyStore(new MemoryStore());
-  const app = (await compile(store, { controllers: [SyncController] })).createNestApplication({ logger: false });
+  const classes = { controllers: [CleanupController], providers: [CleanupService] };
+  const app = (await compile(new MemoryStore(), classes)).createNestApplication({ logger: false });
   onTestFinished(() => app.close());
   await app.listen(0, '127.0.0.1');
-  const post = async () => (await fetch(`${await app.getUrl()}/sync`, { method: 'POST' })).status;
 
-  expect(await post()).toBe(201);
-  expect(await app.get(LockManager).withLock('job:sync', { wait: '1m' }, post)).toBe(409);
-  store.fail('acquire', 'reject');
-  expect(await post()).toBe(503);
-  expect(log).toHaveBeenCalledTimes(1);
+  const response = await fetch(`${await app.getUrl()}/cleanup`, { method: 'POST' });
+  expect(await response.text()).toBe('started');
+  await eventually(() => expect(log).toHaveBeenCalledTimes(1));
 });
 
 it('The page on scheduled jobs shows an `@Interval` job that three instances run once a minute', async () => {

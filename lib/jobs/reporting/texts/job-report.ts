@@ -1,6 +1,7 @@
 import { formatTime } from '../../../common/errors.js';
 import { formatCompactDuration } from '../../../common/format-duration.js';
 import { HANGING_ADVICE } from '../../hanging-advice.js';
+import { outcomeOf } from '../../record/past-runs.js';
 import type { ReportedJob } from '../job-attention.js';
 import type { JobStatus } from '../job-status.js';
 import { isUnknown } from '../run-situation.js';
@@ -18,7 +19,9 @@ export function describeProblem(job: ReportedJob, flags: string): string | undef
   if (!job.incomplete) return undefined;
   const time = describeFirstTime(job.incomplete);
   const state = isUnknown(job) ? 'is known to be completed' : 'is completed';
-  return `No run of ${subject} ${state} for ${time}: ${explainIncomplete(job)}${adviseOnIncomplete(job, flags)}`;
+  const { requested, retry, scheduledAt } = job.incomplete;
+  const isExtra = requested && retry && job.record && outcomeOf(job.record, Number(scheduledAt)) === 'done';
+  return `No ${isExtra ? 'further ' : ''}run of ${subject} ${state} for ${time}: ${explainIncomplete(job)}${adviseOnIncomplete(job, flags)}`;
 }
 
 /** Lists the runs that were given up, except for the one that `describeProblem` explains. */

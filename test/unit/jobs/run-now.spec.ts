@@ -1,0 +1,127 @@
+import { describe, expect, it } from '@jest/globals';
+import { Interval } from '@nestjs/schedule';
+import { LockManager, WithLock } from 'nestjs-fenced-lock';
+import { jobs } from '../../../lib/cli/job-commands.js';
+import { EXIT, parseArguments } from '../../../lib/cli/usage.js';
+import { LockMonitor } from '../../../lib/dashboard/lock-monitor.js';
+import { DUE, jobClass, pass, passUntil, setUpApplications, sleep } from '../../support/locks/job-application.js';
+import { NAME, setUpBilling } from './billing-job.js';
+
+const world = setUpApplications();
+const { starts, start, fail, failOnce, holdKey, incomplete } = setUpBilling(world);
+const LAST_MONTH = new Date('2029-12-01T03:00Z');
+
+async function afterRegularRun(...args: Parameters<typeof start>) {
+  const { app } = await start(...args);
+  await passUntil(DUE, 10_000);
+  return app.get(LockManager);
+}
+
+async function command(...words: string[]) {
+  let said = '';
+  const code = await jobs(world.operator, parseArguments(['jobs', NAME, ...words])!, (text) => void (said += text));
+  return { code, said };
+}
+
+describe('runJob', () => {
+  it('starts a completed time again, and the history says who has started it', async () => {
+    const locks = await afterRegularRun({}, () => sleep(1000));
+    expect(await locks.runJob(NAME)).toBe('started');
+    await pass(100);
+    expect((await locks.jobs())[0]!.runs[0]).toMatchObject({ result: 'running', byHand: true });
+    expect([await locks.runJob(NAME), await world.operator.runJob(NAME)]).toEqual(['running', 'running']);
+    await pass(2000);
+    expect(await locks.runJob(NAME)).toBe('started');
+    await pass(70_000);
+    expect(starts).toEqual([DUE, DUE, DUE]);
+    expect((await locks.jobs())[0]!.runs.map(({ byHand }) => byHand)).toEqual([true, true, undefined]);
+    expect((await command()).said).toContain('done (by hand)');
+  });
+
+  it.each([{}, { catchUp: '12h' }, { minHold: '1h' }] as const)('repairs a failed time with %j', async (options) => {
+    const locks = await afterRegularRun(options, failOnce);
+    expect(await locks.runJob(NAME)).toBe('started');
+    await pass(70_000);
+    const [job] = await world.operator.jobs();
+    expect([starts, job!.incomplete, job!.notDone]).toEqual([[DUE, DUE], undefined, undefined]);
+    expect(job!.lastSuccess).toBeDefined();
+  });
+
+  it('gives a new job the time before its deployment, and leaves its first regular run', async () => {
+    const { app } = await start();
+    expect(await app.get(LockManager).runJob(NAME)).toBe('started');
+    expect((await world.operator.health()).incompleteJobs).toBeUndefined();
+    await passUntil(DUE, 5000);
+    expect(starts).toEqual([LAST_MONTH, DUE]);
+  });
+
+  it('asks another instance, which causes no alert', async () => {
+    await afterRegularRun();
+    expect(await world.operator.runJob(NAME)).toBe('requested');
+    expect((await world.operator.health()).incompleteJobs).toBeUndefined();
+    expect((await command()).said).toContain(`No further run of ${NAME}`);
+    await pass(66_000);
+    expect([starts, await incomplete()]).toEqual([[DUE, DUE], undefined]);
+  });
+
+  it('causes an alert only if no instance takes the request', async () => {
+    const { stop } = await start();
+    await passUntil(DUE, 5000);
+    await stop();
+    const needsAction = async () => (await command('--check')).code !== EXIT.ok;
+    expect([await world.operator.runJob(NAME), await needsAction()]).toEqual(['requested', false]);
+    await pass(70_000);
+    expect(await needsAction()).toBe(true);
+  });
+
+  it('runs once after a double click', async () => {
+    const locks = await afterRegularRun({}, () => sleep(100));
+    await Promise.all([locks.runJob(NAME), locks.runJob(NAME), world.operator.runJob(NAME)]);
+    await pass(130_000);
+    expect(starts).toEqual([DUE, DUE]);
+  });
+
+  it('waits for other work with the key', async () => {
+    const locks = await afterRegularRun();
+    holdKey(5000);
+    await pass(100);
+    expect(await locks.runJob(NAME)).toBe('requested');
+    await pass(10_000);
+    expect(starts).toEqual([DUE, DUE]);
+  });
+
+  it('reports a failure, and does not repeat it', async () => {
+    const locks = await afterRegularRun({ catchUp: '12h' }, () => starts.length > 1 && fail());
+    await locks.runJob(NAME);
+    await pass(130_000);
+    expect([starts, await incomplete()]).toMatchObject([[DUE, DUE], { result: 'failed', requested: true }]);
+  });
+
+  it('stores nothing for a paused job', async () => {
+    const locks = await afterRegularRun();
+    await world.operator.pauseJob(NAME);
+    expect(await locks.runJob(NAME)).toBe('paused');
+    expect(await command('--run')).toMatchObject({ code: EXIT.notFound, said: expect.stringContaining('paused') });
+    await world.operator.resumeJob(NAME);
+    await pass(130_000);
+    expect(starts).toEqual([DUE]);
+  });
+
+  it('refuses an unknown name, and a job without scheduled times', async () => {
+    await world.start(jobClass('Jobs.poll', [Interval(5000), WithLock('poll')], () => undefined));
+    await pass(6000);
+    await expect(world.operator.runJob('Jobs.pol')).rejects.toThrow('give a `name` from `jobs()`');
+    await expect(world.operator.runJob('Jobs.poll')).rejects.toThrow('Call the method yourself');
+  });
+
+  it('is behind --run and the button of the dashboard', async () => {
+    const monitor = new LockMonitor(await afterRegularRun(), { release: true, log: () => undefined });
+    expect(await command('--run')).toMatchObject({ code: EXIT.ok, said: expect.stringContaining('Within a minute') });
+    await pass(66_000);
+    expect(await monitor.changeJob({ action: 'run', name: NAME })).toEqual({ outcome: 'started' });
+    expect(await monitor.changeJob({ action: 'run', name: 'other' })).toMatchObject({ outcome: 'refused' });
+    monitor.close();
+    await pass(1000);
+    expect(starts).toEqual([DUE, DUE, DUE]);
+  });
+});
