@@ -98,7 +98,7 @@ describe('A retry from the dashboard', () => {
   it('is refused with the reason for a time that has only just come', async () => {
     await missThreeTimes();
     await passUntil(hour(8) + 50);
-    expect(await retry(hour(8))).toEqual({ outcome: 'refused', refusal: expect.stringContaining('has passed') });
+    expect(await retry(hour(8))).toEqual({ outcome: 'refused', refusal: expect.stringContaining('has not ended yet') });
   });
 
   it('is neither offered nor accepted for a job that cannot be repeated', async () => {
