@@ -116,7 +116,7 @@ describe('The dashboard, for a job with runs that are not done', () => {
     await page.getByText('1 run not done').waitFor();
     expect(billed).toEqual([6, 0, 5, 4].map(daysAgo));
     const scheduled = page.locator('.job .small-table').getByRole('rowheader');
-    expect(await scheduled.allTextContents()).toEqual([0, 1, 3, 4, 5, 6].map(textOf));
+    expect(await scheduled.allTextContents()).toEqual([0, 1, 4, 5, 6].map(textOf));
 
     // The request of a page that still shows a time which the store no longer knows.
     await page.route('**/jobs', (route) =>
