@@ -2,7 +2,7 @@ import { LockOptionsError } from '../common/errors.js';
 import { isValidUnicode, toKeys, withLowerCaseIds } from '../common/lock-key.js';
 import { invalidNumber } from '../common/options.js';
 import type { KeyQuery } from '../stores/lock-store.js';
-import type { LockCallContext } from './lock-call.js';
+import type { LockCallContext } from './lock-call-context.js';
 import { withoutLoneExactMark } from './completed-work.js';
 import { toLockInfo, type LockInfo, type LockPage, type LockQuery } from './lock-info.js';
 

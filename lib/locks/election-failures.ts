@@ -1,7 +1,7 @@
 import { Backoff } from '../common/backoff.js';
 import { formatDuration } from '../common/format-duration.js';
 import { quote } from '../common/redact.js';
-import type { LockCallContext } from './lock-call.js';
+import type { LockCallContext } from './lock-call-context.js';
 
 /** Pauses after a failure are random and double each time. Meanwhile, another instance can become the leader. */
 const BACKOFF = new Backoff(1000, 30_000);

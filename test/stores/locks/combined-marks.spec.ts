@@ -1,6 +1,7 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import type { HeldLock } from '../../../lib/locks/holding/held-lock.js';
-import { runWithLock, type LockCallContext } from '../../../lib/locks/lock-call.js';
+import type { LockCallContext } from '../../../lib/locks/lock-call-context.js';
+import { runWithLock } from '../../../lib/locks/lock-call.js';
 import { LockManager } from '../../../lib/manager/lock-manager.js';
 import type { LockStore } from '../../../lib/stores/lock-store.js';
 import { connectPostgres } from '../../../lib/stores/postgres/connect-postgres.js';
