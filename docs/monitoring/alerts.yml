@@ -137,6 +137,6 @@ groups:
         expr: (max by (job, lock_manager, lock_job) (lock_job_hanging) == 1 or max by (job, lock_manager, lock_job) (lock_job_hanging_ratio) == 1) unless max by (job, lock_manager, lock_job) (lock_job_overdue or lock_job_overdue_ratio) == 1
         labels: { severity: warning }
         annotations:
-          summary: 'A run of the scheduled job {{ $labels.lock_job }} takes far longer than its earlier runs (reported by {{ $labels.job }})'
+          summary: 'A run of the scheduled job {{ $labels.lock_job }} takes far longer than expected (reported by {{ $labels.job }})'
           description: '"npx nestjs-fenced-lock jobs" shows both durations, and the process.'
           runbook: nestjs-fenced-lock/docs/runbook.md#lockjobhanging

@@ -24,8 +24,9 @@ export function summarizeProblem(job: ReportedJob): string | undefined {
   const { hanging, overdue, incomplete, lastSuccess, runs } = job;
   const running = runs.findLast(({ result }) => result === 'running');
   if (hanging) {
-    const [present, usual] = [hanging.runningMs, hanging.usualMs].map((ms) => formatSpacedDuration(ms));
-    return `The run${placeOf(running)} has not ended after ${present}, although recent runs took at most ${usual}.`;
+    const { runningMs, usualMs } = hanging;
+    const usual = usualMs === undefined ? '' : `, although recent runs took at most ${formatSpacedDuration(usualMs)}`;
+    return `The run${placeOf(running)} has not ended after ${formatSpacedDuration(runningMs)}${usual}.`;
   }
   if (incomplete && !incomplete.retry && isUnknown(job))
     return `The result of the run for ${formatTime(incomplete.scheduledAt)} is unknown, so only your own data shows whether it is completed.`;

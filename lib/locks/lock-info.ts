@@ -62,7 +62,7 @@ export interface LockHealth extends StoreHealth {
   readonly overdueJobs: readonly string[];
   /** The jobs whose latest scheduled time has no completed run, if a person has to act. Undefined if there are none. */
   readonly incompleteJobs?: readonly string[];
-  /** The jobs with a run that takes far longer than their earlier ones. Undefined if there are none. */
+  /** The jobs with a run that takes far longer than expected. Undefined if there are none. */
   readonly hangingJobs?: readonly string[];
   /** The labels of the elections in which this process fails as the leader again and again. Undefined if there are none. */
   readonly failingElections?: readonly string[];

@@ -16,6 +16,7 @@ import {
 import { isClosed, outcomeOf } from '../record/past-runs.js';
 import { findObstacleOfRangeRetry, findRangeRetriesUnderWay } from '../record/range-retries.js';
 import { findRunningSince, longestDurationOf } from '../record/run-durations.js';
+import { readStoredSchedule } from '../schedule/stored-schedule.js';
 import { runsOf, type JobEvents, type RunEvent } from '../storage/job-events.js';
 import { findMissedTimes, findNotDoneRanges, type MissedTimes, type NotDoneRange } from './not-done.js';
 
@@ -23,14 +24,16 @@ import { findMissedTimes, findNotDoneRanges, type MissedTimes, type NotDoneRange
 const HANGING_FACTOR = 3;
 /** It must also exceed that one by this time, because a run of seconds can easily take ten times as long. */
 const HANGING_MARGIN_MS = 600_000;
+/** Without an earlier run to compare with, a run hangs after half its period, but not before this time. */
+const FIRST_HANGING_MS = 1_800_000;
 
-/** A run that has not ended, and takes far longer than the earlier runs of its job. */
+/** A run that has not ended, and takes far longer than expected. */
 export interface HangingRun {
   readonly startedAt: Date;
   /** How long it has run so far. */
   readonly runningMs: number;
-  /** The duration of the longest recent run that has succeeded. */
-  readonly usualMs: number;
+  /** The duration of the longest recent run that has succeeded. Undefined if none has. */
+  readonly usualMs?: number | undefined;
 }
 
 /** One run of a scheduled job. */
@@ -87,7 +90,10 @@ export interface JobStatus {
   readonly notDone?: readonly NotDoneRange[];
   /** The ranges whose retry with `until` is under way, oldest first. Undefined if there are none. */
   readonly retrying?: readonly { readonly first: Date; readonly last: Date }[];
-  /** Set while a run has taken three times as long as the longest recent one that succeeded, and 10 minutes longer. */
+  /**
+   * Set while a run has taken three times as long as the longest recent one that succeeded, and 10 minutes longer. Before
+   * the first success, the limit is half the period, and at least 30 minutes.
+   */
   readonly hanging?: HangingRun;
   /** An operator has marked the run for the latest scheduled time as resolved. */
   readonly resolved?: true;
@@ -206,10 +212,18 @@ function estimateTimeAfterPause({ pause, times }: JobRecord, schedule: RecordedS
 
 function findHangingRun(record: JobRecord, now: number): HangingRun | undefined {
   const [since, usualMs] = [findRunningSince(record), longestDurationOf(record)];
-  if (since === undefined || usualMs === undefined) return undefined;
+  if (since === undefined) return undefined;
   const runningMs = now - since;
-  const limitMs = Math.max(HANGING_FACTOR * usualMs, usualMs + HANGING_MARGIN_MS);
+  const limitMs =
+    usualMs === undefined
+      ? Math.max(periodOf(currentScheduleOf(record)) / 2, FIRST_HANGING_MS)
+      : Math.max(HANGING_FACTOR * usualMs, usualMs + HANGING_MARGIN_MS);
   return runningMs > limitMs ? { startedAt: new Date(since), runningMs, usualMs } : undefined;
+}
+
+/** `nextAt` moves on with each time that a long run skips, so the expression comes first. Infinity for a date. */
+function periodOf({ text, zone = 'UTC', since, nextAt, lastRun = nextAt ?? since }: RecordedSchedule): number {
+  return (readStoredSchedule(text, zone)?.(lastRun) ?? nextAt ?? Infinity) - lastRun;
 }
 
 /** The history knows whether a loop has crashed during one of its calls. */

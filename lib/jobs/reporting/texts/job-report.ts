@@ -42,8 +42,8 @@ export function describeHangingRun({ name, hanging, runs }: JobStatus): string |
   if (!hanging) return undefined;
   const run = runs.findLast(({ result }) => result === 'running');
   const place = run ? ` on ${run.pod} (pid ${run.pid})` : '';
-  return (
-    `The run of ${name} that started at ${formatTime(hanging.startedAt)}${place} has not ended after ${formatCompactDuration(hanging.runningMs)}, ` +
-    `although its recent runs took at most ${formatCompactDuration(hanging.usualMs)}. ${HANGING_ADVICE}${linkTo('lockjobhanging')}`
-  );
+  const { startedAt, runningMs, usualMs } = hanging;
+  const usual =
+    usualMs === undefined ? '' : `, although its recent runs took at most ${formatCompactDuration(usualMs)}`;
+  return `The run of ${name} that started at ${formatTime(startedAt)}${place} has not ended after ${formatCompactDuration(runningMs)}${usual}. ${HANGING_ADVICE}${linkTo('lockjobhanging')}`;
 }

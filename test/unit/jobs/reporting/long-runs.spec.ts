@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import type { Type } from '@nestjs/common';
-import { Cron } from '@nestjs/schedule';
+import { Cron, Interval } from '@nestjs/schedule';
 import { WithLock, type JobStatus, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { jobs } from '../../../../lib/cli/job-commands.js';
 import { parseArguments } from '../../../../lib/cli/usage.js';
@@ -43,7 +43,7 @@ describe('A run that takes far longer than the earlier ones', () => {
     expect([(await readStatus()).hanging, world.lines]).toEqual([undefined, []]);
     await passUntil(at(60 + 15));
     const { startedAt, runningMs, usualMs } = (await readStatus()).hanging!;
-    const times = [Number(startedAt) - Number(DUE), runningMs, usualMs];
+    const times = [Number(startedAt) - Number(DUE), runningMs, usualMs!];
     expect(times.map((ms) => Math.round(ms / MINUTE_MS))).toEqual([60, 15, 1]);
     expect(await health()).toMatchObject({ status: 'degraded', hangingJobs: ['Backup.run'] });
     let said = '';
@@ -54,7 +54,21 @@ describe('A run that takes far longer than the earlier ones', () => {
     expect([(await readStatus()).hanging, (await health()).status]).toEqual([undefined, 'up']);
   });
 
-  it('is neither the first run, nor one that takes less than three times as long', async () => {
+  it.each([
+    ['half its period', Cron('0 3,5 * * *', UTC), 60],
+    ['30 minutes, if the job is frequent', Cron('*/20 * * * *', UTC), 30],
+    ['half its interval', Interval(80 * MINUTE_MS), 80 + 40],
+  ])('is a first run after %s', async (_, schedule, minutes) => {
+    const decorators = [schedule, WithLock('backup', { ttl: 600 })];
+    const { health } = await world.start(jobClass('Backup.run', decorators, taking([150])));
+    await passUntil(at(minutes - 1));
+    expect((await readStatus()).hanging).toBeUndefined();
+    await passUntil(at(minutes + 2));
+    expect(await health()).toMatchObject({ status: 'degraded', hangingJobs: ['Backup.run'] });
+    expect(world.linesWith('has not ended after')).toEqual([expect.not.stringContaining('recent runs')]);
+  });
+
+  it('is neither a short first run, nor one that takes less than three times as long', async () => {
     await world.start(method(taking([15, 44])));
     await passUntil(at(60 + 45));
     expect(world.lines).toEqual([]);
