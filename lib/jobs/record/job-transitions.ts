@@ -1,5 +1,6 @@
 import { JOB_KINDS } from '../job-kind.js';
 import type { JobSchedule } from '../job.js';
+import type { TimeAfter } from '../schedule/scheduled-times.js';
 import { withoutOtherKeys } from './changing-keys.js';
 import {
   CLOCK_TOLERANCE_MS,
@@ -167,6 +168,12 @@ export function lost(record: JobRecord, entry: TimeEntry, now: number): JobRecor
 /** The work of this entry has ended, although the record has no such run: its mark exists. */
 export function marked(record: JobRecord, entry: TimeEntry, now: number, state: 'done' | 'failed' = 'done'): JobRecord {
   return merge(record, [{ times: [{ ...asDone(record, entry), state }] }], now);
+}
+
+/** A mark does not say when its run has ended, so the start counts. */
+export function succeededUnseen(record: JobRecord, entry: TimeEntry, timeAfter: TimeAfter, now: number): JobRecord {
+  const at = entry.type === 'unstarted' ? entry.time : entry.at;
+  return merge(record, [{ success: { at, overdueAt: overdueTime({ timeAfter }, at, 0) } }], now);
 }
 
 function asDone({ label }: JobRecord, entry: TimeEntry): Exclude<TimeEntry, UnstartedEntry> {

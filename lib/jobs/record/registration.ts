@@ -361,6 +361,10 @@ function toMissedEntries(
 }
 
 /** Returns when the job is overdue: two periods from now, plus the grace period and the duration of the last run. */
-export function overdueTime({ timeAfter }: JobSchedule, now: number, durationMs: number): number | undefined {
+export function overdueTime(
+  { timeAfter }: Pick<JobSchedule, 'timeAfter'>,
+  now: number,
+  durationMs: number,
+): number | undefined {
   return timeAfter && timeAfter(timeAfter(now)) + OVERDUE_GRACE_MS + durationMs;
 }

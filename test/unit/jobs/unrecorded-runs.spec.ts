@@ -373,3 +373,34 @@ describe('Writes to the history that keep failing', () => {
     expect(world.linesWith(PHRASES.notRecorded)).toEqual([]);
   });
 });
+
+describe('A run that only its mark shows', () => {
+  async function runWithoutEnd(end: () => void) {
+    const work = () => {
+      fault = 'full';
+      end();
+    };
+    const Billing = jobClass(NAME, [Cron('*/10 * * * *', UTC), WithLock('billing')], work);
+    const { crash } = await world.start(Billing, { store: storeWithFaults() });
+    await goTo(0.1);
+    crash();
+    fault = undefined;
+  }
+
+  it.each(['an instance', 'an operator'])('is the last success, if %s finds the mark', async (finder) => {
+    await runWithoutEnd(() => undefined);
+    await goTo(0.5);
+    if (finder === 'an operator') await world.operator.jobs();
+    await start();
+    await goTo(1);
+    const [job] = await world.operator.jobs();
+    expect(minuteOf(job!.lastSuccess!)).toBeCloseTo(0);
+  });
+
+  it('is no success if it has thrown', async () => {
+    await runWithoutEnd(() => JSON.parse('{'));
+    await start();
+    await goTo(1);
+    expect((await world.operator.jobs())[0]!.lastSuccess).toBeUndefined();
+  });
+});
