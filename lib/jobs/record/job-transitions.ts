@@ -268,11 +268,14 @@ export function forgotten(record: JobRecord, now: number): JobRecord {
   return merge(record, [{ forgottenAt }], now);
 }
 
-/** The store has lost the record, so the job counts as new. The owed times in memory are reported, but not caught up. */
+/**
+ * The store has lost the record, so the job counts as new. `catchUp` still repeats a run that has begun. Another instance
+ * may have completed a time that was waiting, and a loop has lost the marks of its completed calls.
+ */
 export function emptied(record: JobRecord): JobRecord {
   return {
     ...record,
     schedules: record.schedules.map(({ text, zone, lastRun }) => ({ text, zone, lastRun, since: 0, seenAt: 0 })),
-    times: record.times.map((entry) => ({ ...entry, catchUpUntil: undefined })),
+    times: record.times.map((entry) => (entry.type === 'method' ? entry : { ...entry, catchUpUntil: undefined })),
   };
 }

@@ -422,9 +422,12 @@ describe('Other facts', () => {
     expect(forgotten(record({ times: [entry('lost', { at: NOW + 5 })] }), NOW).forgottenAt).toBe(NOW + 6);
   });
 
-  it('a record that the store has lost keeps its problems and runs, but catches nothing up', () => {
-    const { times, schedules } = emptied(record({ schedules: [schedule({ lastRun: T })], times: [entry('lost')] }));
-    expect([times, schedules]).toMatchObject([[{ state: 'lost', catchUpUntil: undefined }], [{ lastRun: T }]]);
+  it('a record that the store has lost keeps its problems and runs, but catches up only a run that has begun', () => {
+    const times = [entry('lost'), entry('missed', { time: T + DAY })];
+    expect(emptied(record({ schedules: [schedule({ lastRun: T })], times }))).toMatchObject({
+      times: [times[0], { state: 'missed', catchUpUntil: undefined }],
+      schedules: [{ lastRun: T }],
+    });
   });
 
   it.each(['lost', 'missed'] as const)('counts a %s loop as done if its mark exists', (state) => {

@@ -1,0 +1,120 @@
+import { beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { Cron } from '@nestjs/schedule';
+import {
+  LockManager,
+  LockUnavailableError,
+  MemoryStore,
+  ScheduledTime,
+  WithLock,
+  type WithLockDecoratorOptions,
+} from 'nestjs-fenced-lock';
+import {
+  DUE,
+  jobClass,
+  MONTHLY,
+  pass,
+  passUntil,
+  setUpApplications,
+  sleep,
+  UTC,
+} from '../../support/locks/job-application.js';
+
+const world = setUpApplications();
+const NAME = 'Billing.bill';
+const RUN_MS = 20_000;
+const EACH_MINUTE = '* * * * *';
+/** The scheduled time of each start, in minutes after `DUE`. */
+let starts: number[];
+
+beforeEach(() => void (starts = []));
+
+const flush = (): void => void (world.memory = new MemoryStore());
+
+function billing(schedule: string, options: WithLockDecoratorOptions = {}) {
+  const bill = (time: Date) => {
+    starts.push((Number(time) - Number(DUE)) / 60_000);
+    return sleep(RUN_MS);
+  };
+  return jobClass(NAME, [Cron(schedule, UTC), WithLock('billing', options)], bill, [ScheduledTime()]);
+}
+
+async function readResults(): Promise<string[]> {
+  const [job] = await world.operator.jobs();
+  return (job!.notDone ?? []).map(({ result }) => result);
+}
+
+describe('After the store has lost its data', () => {
+  it('the first read that shows it restores the pauses of all jobs', async () => {
+    const Mail = jobClass('Mail.send', [Cron('*/2 * * * * *', UTC), WithLock('mail')], () => undefined);
+    const { app } = await world.start([billing(MONTHLY), Mail]);
+    await pass(3000);
+    for (const name of [NAME, 'Mail.send']) await app.get(LockManager).pauseJob(name);
+    await pass(10_000);
+    flush();
+    await pass(4000);
+    expect((await world.operator.jobs()).map(({ paused }) => paused !== undefined)).toEqual([true, true]);
+  });
+
+  it.each<WithLockDecoratorOptions>([{}, { catchUp: '1h' }, { catchUp: { within: '1h', times: 'all' } }])(
+    'a run that nobody has seen is unknown, also if a new instance registers the job first: %j',
+    async (options) => {
+      const witness = await world.start(billing(EACH_MINUTE, options));
+      await passUntil(DUE, 50_000);
+      const runner = await world.start(billing(EACH_MINUTE, options));
+      witness.store.fail('readLogs', 'reject');
+      witness.store.fail('acquire', 'hang');
+      await passUntil(DUE, 85_000);
+      await runner.stop();
+      flush();
+      await world.start(billing(EACH_MINUTE, options));
+      await pass(3000);
+      witness.store.heal();
+      await passUntil(DUE, 175_000);
+      expect([starts, await readResults()]).toEqual([[0, 1, 2], ['unknown']]);
+    },
+  );
+
+  it.each<WithLockDecoratorOptions>([{ catchUp: '1h' }, { catchUp: { within: '1h', times: 'all' } }])(
+    'a run that has died with the store is repeated: %j',
+    async (options) => {
+      const runner = await world.start(billing(MONTHLY, options));
+      await passUntil(DUE, 1000);
+      await world.start(billing(MONTHLY, options));
+      await pass(9000);
+      runner.crash();
+      flush();
+      await pass(2 * RUN_MS);
+      expect([starts, await readResults()]).toEqual([[0, 0], []]);
+    },
+  );
+
+  it('a quarantine does not delay the record, and the run is repeated at its end', async () => {
+    const runner = await world.start(billing(MONTHLY, { catchUp: '1h' }));
+    await passUntil(DUE, 1000);
+    const witness = await world.start(billing(MONTHLY, { catchUp: '1h' }));
+    await pass(9000);
+    runner.crash();
+    flush();
+    const untilMs = Date.now() + 30_000;
+    const error = new LockUnavailableError('billing', [{ node: 'redis', reason: 'in quarantine', untilMs }]);
+    const inspect = jest.spyOn(world.memory, 'inspect').mockRejectedValue(error);
+    // A restart of the store ends the connection, so the instance reads all jobs.
+    witness.app.get(LockManager).scheduledJobs.storeReturned();
+    await pass(3000);
+    expect((await world.memory.readLogs()).size).toBeGreaterThan(0);
+    await passUntil(untilMs, -1);
+    inspect.mockRestore();
+    await pass(3000);
+    expect(starts).toEqual([0, 0]);
+  });
+
+  it('a run that has ended before is not repeated', async () => {
+    await world.start(billing(MONTHLY, { catchUp: '1h' }));
+    await passUntil(DUE, 1000);
+    await world.start(billing(MONTHLY, { catchUp: '1h' }));
+    await passUntil(DUE, RUN_MS + 3000);
+    flush();
+    await pass(120_000);
+    expect([starts, await readResults()]).toEqual([[0], []]);
+  });
+});
