@@ -46,6 +46,11 @@ export class Faults {
     for (const armed of this.#armed) if (armed.fault.after === trigger) armed.life ??= life;
   }
 
+  /** Whether the next request of this instance can fail. */
+  mayReach(life: Life): boolean {
+    return this.active.some((each) => (each.life ?? life) === life) || this.#armed.some((each) => each.life === life);
+  }
+
   /** Returns undefined if the request gets its answer. */
   failureOf(life: Life, call: string): Failure | undefined {
     if (call === 'acquire') this.notice('attempt', life);

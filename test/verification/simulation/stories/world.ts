@@ -307,9 +307,10 @@ export class World {
     const started = NestFactory.createApplicationContext(AppModule, { logger, abortOnError: false }).then((app) =>
       this.#apps.set(instance, app.enableShutdownHooks([SHUTDOWN_SIGNAL])),
     );
-    // A slow startup needs timers, so the story goes on meanwhile.
+    // A slow startup needs timers, so the story goes on meanwhile. So does a start that reads the zones of its loops.
+    const waitsForStore = this.#seen.isLoop && (this.story.latencyMs > 0 || this.#faults.mayReach(instance));
     if (readyAt > from) this.#plan(readyAt, () => undefined);
-    else await started;
+    else if (!waitsForStore) await started;
     await setImmediate();
   }
 
