@@ -24,7 +24,7 @@ export interface Completion {
 export class MarkedRelease {
   readonly #firstKey: StoredLock;
   #furtherKeys: Promise<boolean> | undefined;
-  #requests = 0;
+  #isRepeating = true;
   #retention: KeyRetention | undefined;
   #reportedLoss: LossReason | undefined;
 
@@ -61,6 +61,7 @@ export class MarkedRelease {
     } catch (error) {
       completion.onUnmarked(error);
     }
+    this.#isRepeating = false;
     this.#retention?.stop();
     stopWatching?.();
     if (isOwner) return true;
@@ -72,14 +73,23 @@ export class MarkedRelease {
     throw lock.toLostError(loss ?? 'taken');
   }
 
-  #write(): Promise<boolean> {
+  async #write(): Promise<boolean> {
     const { lock, lease, completion, context } = this;
-    if (this.#requests++ === 1 && lock.autoRenew) this.#retention = new KeyRetention(this.#firstKey, lease, context);
-    return completion.grant.releaseWith(completion.marks, () => {
-      const released = context.client.release(this.#firstKey, this.#keepForMs);
-      this.#furtherKeys ??= lock.keys.length > 1 ? context.client.release(partOf(lock, 1), this.#keepForMs) : RELEASED;
-      return released;
-    });
+    try {
+      return await completion.grant.releaseWith(completion.marks, () => this.#sendReleases());
+    } catch (error) {
+      // A renewal that is due must be sent during the pause. On PostgreSQL, it would wait behind the next request.
+      if (this.#isRepeating && lock.autoRenew) this.#retention ??= new KeyRetention(this.#firstKey, lease, context);
+      throw error;
+    }
+  }
+
+  #sendReleases(): Promise<boolean> {
+    const { lock } = this;
+    const { client } = this.context;
+    const released = client.release(this.#firstKey, this.#keepForMs);
+    this.#furtherKeys ??= lock.keys.length > 1 ? client.release(partOf(lock, 1), this.#keepForMs) : RELEASED;
+    return released;
   }
 
   get #keepForMs(): number {

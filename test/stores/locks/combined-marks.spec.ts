@@ -160,6 +160,23 @@ describe.each([
     expect(await locks.withLock(key, ONCE, ran)).toBeUndefined();
   });
 
+  it('are repeated only after a renewal that is due, which would otherwise wait behind them', async () => {
+    const store = await open();
+    const [locks, key, requests] = [manage(store), newKey(), [] as string[]];
+    const [renew, release] = [store.renew.bind(store), store.release.bind(store)];
+    store.renew = (...args) => {
+      requests.push('renew');
+      return renew(...args);
+    };
+    store.release = async (...args) => {
+      if (requests.push('release') > 1) return release(...args);
+      await sleep(1500);
+      throw new Error('the table is locked');
+    };
+    expect(await locks.withLock(key, { ...ONCE, ttl: '4s' }, ran)).toBe('ran');
+    expect(requests).toEqual(['release', 'renew', 'release']);
+  });
+
   it('are repeated for a ttl, while the key stays taken, and then cause a warning', async () => {
     const store = await open();
     const [locks, key] = [manage(store), newKey()];
