@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import type { HeldLock } from '../../../lib/locks/holding/held-lock.js';
 import type { LockCallContext } from '../../../lib/locks/lock-call-context.js';
@@ -82,6 +83,16 @@ describe.each([
     expect(requests()).toEqual(['acquire', 'acquire', 'release', 'release']);
     for (const options of [ONCE, WAITING]) expect(await locks.withLock(pair, options, ran)).toBeUndefined();
     expect(await locks.withLock(pair, ran)).toBe('ran');
+  });
+
+  it.each([ONCE, WAITING])('leave no further key taken when a repeat returns: %j', async (options) => {
+    const store = await open();
+    const [locks, other, pair] = [manage(store), manage(await open()), [newKey(), newKey()]];
+    await locks.withLock(pair, ONCE, ran);
+    const release = store.release.bind(store);
+    store.release = (...args) => sleep(200).then(() => release(...args));
+    expect(await locks.withLock(pair, options, ran)).toBeUndefined();
+    expect(await other.isLocked(pair[1]!)).toBe(false);
   });
 
   it.each([
