@@ -108,10 +108,10 @@ describe('After the store has lost its data', () => {
     expect(starts).toEqual([0, 0]);
   });
 
-  it('a run that has ended before is not repeated', async () => {
-    await world.start(billing(MONTHLY, { catchUp: '1h' }));
+  it.each([0, '10m'] as const)('a run that has ended before is not repeated, with minHold %s', async (minHold) => {
+    await world.start(billing(MONTHLY, { catchUp: '1h', minHold }));
     await passUntil(DUE, 1000);
-    await world.start(billing(MONTHLY, { catchUp: '1h' }));
+    await world.start(billing(MONTHLY, { catchUp: '1h', minHold }));
     await passUntil(DUE, RUN_MS + 3000);
     flush();
     await pass(120_000);
