@@ -19,10 +19,13 @@ const LONG_SEGMENT = /(?<!:\/)\/[^/;&?#]{20}[^/;&?#]*/g;
 const PARAMETERS = /([;&?#]|[^\w/.=-][^/=;&?#]{0,40}=).*/;
 const PASSWORD_TO_END_OF_LINE = /((?:password|passwd|pwd)(?:\s*=|":)).*/gi;
 /** The label can be in a hidden word. A short word after `Bearer` is no token, as in `Missing Bearer token`. */
-const LABELED_SECRET = /(?=\S)(?<=(?:password|secret): *|(?:secret|token)(?:=|": *")|Bearer (?=\S{16}))\S+/gi;
+const LABELED_SECRET =
+  /(?=\S)(?<=(?:password|secret): *|(?:secret|token|api[_-]?key)(?:=|": *")|Bearer (?=\S{16}))\S+/gi;
 /** As in `user:secret@host`. A path such as `file:///app/@nestjs` is none. */
 const PASSWORD_BEFORE_HOST = /:[^\s"/\\]{1,200}@/g;
 const ERROR_NAME = /^\w*(?:Error|Exception)(?:: |$)/i;
+/** The error of a child process repeats its command line, where a password needs no label, as in `-psecret`. */
+const COMMAND_ARGUMENTS = /(Command (?:failed|timed out|was killed)[^:]*: (?:[\w./-]+(?: |$))?)(.*)/;
 const ERROR_FIELDS = ['code', 'message', 'error', 'err'];
 
 /** Keeps at most `length` characters before the ellipsis, and no half of a surrogate pair. */
@@ -74,10 +77,11 @@ export function summaryOf(error: unknown): string {
 
 /** Returns the class of an error and the first line of its `summaryOf`, as in `RangeError: Too many`. */
 export function headlineOf(error: unknown): string {
-  const [line] = summaryOf(error)
+  const [firstLine = ''] = summaryOf(error)
     .replace(ERROR_NAME, '')
     .trim()
     .split(/[\r\n]/, 1);
+  const line = firstLine.replace(COMMAND_ARGUMENTS, (_, program: string, rest: string) => program + (rest && '…'));
   const type = (error as object | null)?.constructor?.name || 'Error';
   return shorten(line ? `${type}: ${line}` : type, LONGEST_HEADLINE);
 }
