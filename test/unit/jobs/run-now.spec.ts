@@ -1,10 +1,10 @@
 import { describe, expect, it } from '@jest/globals';
-import { Interval } from '@nestjs/schedule';
+import { Cron, Interval } from '@nestjs/schedule';
 import { LockManager, WithLock } from 'nestjs-fenced-lock';
 import { jobs } from '../../../lib/cli/job-commands.js';
 import { EXIT, parseArguments } from '../../../lib/cli/usage.js';
 import { LockMonitor } from '../../../lib/dashboard/lock-monitor.js';
-import { DUE, jobClass, pass, passUntil, setUpApplications, sleep } from '../../support/locks/job-application.js';
+import { DUE, jobClass, pass, passUntil, setUpApplications, sleep, UTC } from '../../support/locks/job-application.js';
 import { NAME, setUpBilling } from './billing-job.js';
 
 const world = setUpApplications();
@@ -53,6 +53,19 @@ describe('runJob', () => {
     expect((await world.operator.health()).incompleteJobs).toBeUndefined();
     await passUntil(DUE, 5000);
     expect(starts).toEqual([LAST_MONTH, DUE]);
+  });
+
+  it('does not let a run with one key close the failure of another', async () => {
+    const thirdTime = Number(DUE) + 120_000;
+    const startIn = (region: string) => {
+      const key = () => `billing:${region}:${new Date().getUTCMinutes()}`;
+      const bill = () => (region === 'us' && Date.now() >= thirdTime ? Promise.reject(new Error('Declined')) : 0);
+      return world.start(jobClass(NAME, [Cron('* * * * *', UTC), WithLock(key)], bill));
+    };
+    const { app } = await startIn('eu');
+    await startIn('us');
+    await passUntil(thirdTime, 10_000);
+    await expect(app.get(LockManager).runJob(NAME)).rejects.toThrow('one of several keys');
   });
 
   it('asks another instance, which causes no alert', async () => {
