@@ -14,7 +14,7 @@ export interface CatchUpOptions {
   /**
    * Whether a run that throws is repeated, or a function that returns true for the errors to repeat. The first pause
    * is 5 s, and each further one is four times as long, up to an hour. Default: false.
-   * A `LockBusyError` and a temporary `LockUnavailableError` are always repeated.
+   * A `LockBusyError`, a temporary `LockUnavailableError` and the loss of an inner lock in the store are always repeated.
    */
   readonly retryErrors?: boolean | ((error: unknown) => boolean);
   /** `'all'` runs each missed time, oldest first, and at most the last 100 of a downtime. Default: `'latest'`. */

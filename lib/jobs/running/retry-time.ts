@@ -1,4 +1,4 @@
-import { isTemporary, LockBusyError } from '../../common/errors.js';
+import { isTemporary, LockBusyError, LockLostError } from '../../common/errors.js';
 import type { Job } from '../job.js';
 import { describeBrokenRetryRule } from './run-messages.js';
 import type { RunContext } from './run-steps.js';
@@ -18,10 +18,9 @@ export function findRetryTime(
   error: unknown,
   attempt: number,
 ): number | undefined {
-  // A refused inner lock says nothing about the work, and its cause ends by itself.
-  const isPassingRefusal = job.catchUpMs !== undefined && (error instanceof LockBusyError || isTemporary(error));
+  const isPassing = job.catchUpMs !== undefined && isPassingLockError(error);
   try {
-    const answer = isPassingRefusal || (job.catchUpRules?.retriesError?.(error) ?? false);
+    const answer = isPassing || (job.catchUpRules?.retriesError?.(error) ?? false);
     if (typeof answer !== 'boolean') throw new TypeError('It must return true or false, and not a promise.');
     if (!answer) return undefined;
   } catch (failure) {
@@ -29,4 +28,10 @@ export function findRetryTime(
     return undefined;
   }
   return history.now + Math.min(FIRST_RETRY_MS * RETRY_FACTOR ** (attempt - 1), LONGEST_RETRY_MS);
+}
+
+/** The refusal or the loss of an inner lock says nothing about the work, and its cause ends by itself. */
+function isPassingLockError(error: unknown): boolean {
+  if (error instanceof LockLostError) return ['expired', 'taken', 'disconnected'].includes(error.reason);
+  return error instanceof LockBusyError || isTemporary(error);
 }

@@ -3,6 +3,7 @@ import { Cron } from '@nestjs/schedule';
 import {
   fencedTransaction,
   LockBusyError,
+  LockLostError,
   LockManager,
   LockUnavailableError,
   WithLock,
@@ -84,6 +85,13 @@ describe('A run that ends with the refusal of an inner lock', () => {
     expect(await results()).toEqual(['failed', 'done']);
   });
 
+  it('is repeated if the store has lost that lock', async () => {
+    const forget = () => world.operator.forceRelease('customer:1');
+    await start(CATCH_UP, ({ charge }) => charge(1, () => steps.push('charge') === 1 && forget()));
+    await passUntil(DUE, 60_000);
+    expect(await results()).toEqual(['failed', 'done']);
+  });
+
   it('is repeated by an instance that has found the time done, if the first one has ended', async () => {
     const first = await start(CATCH_UP, bill);
     const late = await start(CATCH_UP, bill);
@@ -97,6 +105,7 @@ describe('A run that ends with the refusal of an inner lock', () => {
 
   it.each([
     ['without `catchUp`', {}, new LockBusyError('customer:1', undefined, 0)],
+    ['if that lock has exceeded its `maxHold`', CATCH_UP, new LockLostError({ key: 'a', fencingToken: 1 }, 'max-hold')],
     [
       'if the failure is permanent',
       CATCH_UP,
