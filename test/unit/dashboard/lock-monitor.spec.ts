@@ -225,7 +225,15 @@ describe('LockMonitor', () => {
     const sent = (): JobRow[] => viewer.updates.flatMap((update) => (update.jobs as JobRow[] | undefined) ?? []);
     await world.runtime.advance(1000);
     const runs = [{ result: 'done', scheduledAt: at, startedAt: at, pod: 'pod', pid: 7 }];
-    const job = { name: 'Jobs.report', schedule: '* * * * *', nextAt: at + 60_000, lastSuccess: at, runs, missed: [] };
+    const job = {
+      name: 'Jobs.report',
+      schedule: '* * * * *',
+      nextAt: at + 60_000,
+      lastSuccess: at,
+      runs,
+      missed: [],
+      canRun: true,
+    };
     expect(sent()).toEqual([job]);
     await world.runtime.advance(17_000);
     // The run was due 8 s ago, but the last read came too early to see it.

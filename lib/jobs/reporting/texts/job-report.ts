@@ -21,7 +21,7 @@ export function describeProblem(job: ReportedJob, flags: string): string | undef
   const state = isUnknown(job) ? 'is known to be completed' : 'is completed';
   const { requested, retry, scheduledAt } = job.incomplete;
   const isExtra = requested && retry && job.record && outcomeOf(job.record, Number(scheduledAt)) === 'done';
-  return `No ${isExtra ? 'further ' : ''}run of ${subject} ${state} for ${time}: ${explainIncomplete(job)}${adviseOnIncomplete(job, flags)}`;
+  return `${isExtra ? 'No further run of' : 'No run of'} ${subject} ${state} for ${time}: ${explainIncomplete(job)}${adviseOnIncomplete(job, flags)}`;
 }
 
 /** Lists the runs that were given up, except for the one that `describeProblem` explains. */
