@@ -1,6 +1,7 @@
 import { formatTime } from '../../common/errors.js';
-import { findResolvedSpans, findStartableSpans } from '../../jobs/planning/waiting-runs.js';
+import { findStartableSpans } from '../../jobs/planning/waiting-runs.js';
 import { findTime, type JobRecord } from '../../jobs/record/job-record.js';
+import { findResolvedSpans } from '../../jobs/record/past-runs.js';
 import type { WatchedJob } from '../../jobs/reporting/job-attention.js';
 
 /* The runs that wait for `catchUp` with `times: 'all'`. */

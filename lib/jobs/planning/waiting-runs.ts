@@ -2,7 +2,7 @@ import { currentScheduleOf, findCurrentSchedule, type JobRecord } from '../recor
 import { enclosesBacklog } from '../record/ledger-facts.js';
 import { isNotDone } from '../record/outcomes.js';
 import { closedSpansOf } from '../record/past-runs.js';
-import { overlaps, spanAt, subtract, within, type Span } from '../record/span.js';
+import { overlaps, spanAt, subtract, type Span } from '../record/span.js';
 import { isWaiting, type TimeEntry } from '../record/time-entry.js';
 import { decidingEntry, findRetry, owedEntries } from './incomplete-run.js';
 
@@ -47,12 +47,4 @@ export function findStartableSpans(record: JobRecord, now: number): Span[] {
     const windowMs = Math.min(next.catchUpUntil! - next.time, currentScheduleOf(record).catchUpMs ?? 0);
     return subtract(span, [{ first: -Infinity, last: now - windowMs }]);
   });
-}
-
-/** Returns the parts of a backlog that an operator has resolved, oldest first. */
-export function findResolvedSpans(record: JobRecord, backlog: Span): Span[] {
-  const { decision } = record;
-  const closed = closedSpansOf(record);
-  const decided = decision?.kind === 'resolved' ? subtract(spanAt(decision.time), closed) : [];
-  return within([...closed, ...decided], backlog).sort((one, other) => one.first - other.first);
 }

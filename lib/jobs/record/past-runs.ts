@@ -14,7 +14,7 @@ import { findRequestSpans, keepsOutcomes, toEntrySpans } from './outcome-facts.j
 import { overlay } from './outcome-merge.js';
 import { Scopes } from './outcome-scopes.js';
 import { isNotDone, type NotDoneSpan, type Outcome, type OutcomeSpan } from './outcomes.js';
-import { contains, overlaps, spanAt, type Span } from './span.js';
+import { contains, overlaps, spanAt, subtract, within, type Span } from './span.js';
 import type { TimeEntry } from './time-entry.js';
 
 /*
@@ -35,6 +35,11 @@ export function isClosed(record: JobRecord, time: number): boolean {
   const outcome = findFinalOutcome(record, time);
   const isRetried = record.decision?.kind === 'retry' && record.decision.time === time;
   return outcome === 'done' || (outcome === 'resolved' && !isRetried);
+}
+
+/** Whether an operator has resolved the time, and has not retried it since. */
+export function isResolved(record: JobRecord, time: number): boolean {
+  return findFinalOutcome(record, time) === 'resolved' && isClosed(record, time);
 }
 
 /** One call of a loop, or the run with one of several keys, can be done while its time is still open. */
@@ -81,6 +86,14 @@ export function hasGivenUpTimes(record: JobRecord, span: Span): boolean {
 /** With `times: 'all'`: returns spans that `catchUp` leaves out of a backlog, because they are closed. */
 export function closedSpansOf({ ledger }: JobRecord): readonly Span[] {
   return ledger?.closed ?? [];
+}
+
+/** Returns the parts of a backlog that an operator has resolved, oldest first. */
+export function findResolvedSpans(record: JobRecord, backlog: Span): Span[] {
+  const { decision } = record;
+  const closed = closedSpansOf(record);
+  const decided = decision?.kind === 'resolved' ? subtract(spanAt(decision.time), closed) : [];
+  return within([...closed, ...decided], backlog).sort((one, other) => one.first - other.first);
 }
 
 /** Returns the record as if no operator had resolved or retried a run. */

@@ -13,7 +13,7 @@ import {
   type JobRecord,
   type RecordedSchedule,
 } from '../record/job-record.js';
-import { isClosed, outcomeOf } from '../record/past-runs.js';
+import { isResolved } from '../record/past-runs.js';
 import { findObstacleOfRangeRetry, findRangeRetriesUnderWay } from '../record/range-retries.js';
 import { findRunningSince, longestDurationOf } from '../record/run-durations.js';
 import { readStoredSchedule } from '../schedule/stored-schedule.js';
@@ -147,10 +147,9 @@ export function toStatus(name: string, { record, events, now }: JobState): JobSt
     first: new Date(first),
     last: new Date(last),
   }));
-  const isResolved =
-    latest !== undefined && isClosed(record, latest.time) && outcomeOf(record, latest.time) === 'resolved';
+  const isLatestResolved = latest !== undefined && isResolved(record, latest.time);
   // The decision ends at the next time. An interval records no missed times that would end it otherwise.
-  const hasCurrentDecision = isResolved && now < (nextAt ?? 0) + START_GRACE_MS;
+  const hasCurrentDecision = isLatestResolved && now < (nextAt ?? 0) + START_GRACE_MS;
   return {
     name,
     schedule: current.text,
@@ -161,7 +160,7 @@ export function toStatus(name: string, { record, events, now }: JobState): JobSt
     ...(notDone.length > 0 ? { notDone } : {}),
     ...(retrying.length > 0 ? { retrying } : {}),
     ...(hanging ? { hanging } : {}),
-    ...(isResolved ? { resolved: true } : {}),
+    ...(isLatestResolved ? { resolved: true } : {}),
     ...(isPaused(record) ? { paused: { by: record.pause!.by, since: new Date(record.pause!.since) } } : {}),
     ...(current.isOff ? { off: true } : {}),
     ...(success ? { lastSuccess: new Date(success.at) } : {}),
