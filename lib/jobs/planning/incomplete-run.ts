@@ -230,27 +230,21 @@ export function findRequestedRun(record: JobRecord): IncompleteRun | undefined {
   const request = open.find(({ state }) => state !== 'waiting') ?? open[0];
   if (!request) return findBlockedRangeRetryRun(record);
   const { time, state } = request;
-  const run = { scheduledAt: new Date(time), requested: true } as const;
+  const run = toUnstartedRetry(record, time);
   if (state === 'failed' || state === 'lost') return { ...run, result: state, attempts: 1 };
   const outlook = state === 'waiting' ? toOutlook(record, request, 'requested') : { blockedBy: 'unscheduled' as const };
-  return { ...run, result: resultBeforeRetry(record, time), attempts: 0, ...outlook };
-}
-
-function resultBeforeRetry(record: JobRecord, time: number): IncompleteRun['result'] {
-  const outcome = outcomeOf(record, time);
-  return outcome === 'failed' || outcome === 'lost' ? outcome : 'missed';
+  return { ...run, ...outlook };
 }
 
 function findBlockedRangeRetryRun(record: JobRecord): IncompleteRun | undefined {
   const obstacle = findObstacleOfRangeRetry(record);
-  if (!obstacle) return undefined;
-  return {
-    scheduledAt: new Date(obstacle.time),
-    requested: true,
-    result: resultBeforeRetry(record, obstacle.time),
-    attempts: 0,
-    blockedBy: obstacle.reason,
-  };
+  return obstacle && { ...toUnstartedRetry(record, obstacle.time), blockedBy: obstacle.reason };
+}
+
+function toUnstartedRetry(record: JobRecord, time: number): IncompleteRun {
+  const outcome = outcomeOf(record, time);
+  const result = outcome === 'failed' || outcome === 'lost' ? outcome : 'missed';
+  return { scheduledAt: new Date(time), requested: true, result, attempts: 0 };
 }
 
 function isIncomplete(record: JobRecord, entry: TimeEntry, now: number): boolean {

@@ -15,7 +15,7 @@ import {
 } from '../record/job-record.js';
 import { givenUpSpansOf, isDoneOrResolved } from '../record/past-runs.js';
 import { findOtherInCharge, findPredecessor } from '../record/schedule-states.js';
-import { findRequests } from '../record/requested-runs.js';
+import { findRequests, findRunningTimes } from '../record/requested-runs.js';
 import { findFailedRun, findOpenRangeRetries } from '../record/range-retries.js';
 import {
   asLost,
@@ -185,8 +185,7 @@ export function findStart(
 
 /** Nothing is due while an execution runs, or during the pause after an error. */
 function findDue(record: JobRecord, now: number): Plan['due'] {
-  if (record.times.some(({ state }) => state === 'running') || findRequests(record, 'running').length > 0)
-    return undefined;
+  if (findRunningTimes(record).length > 0) return undefined;
   const latest = latestEntry(record, now);
   const isRequested = latest !== undefined && findRetry(record, latest, now) === 'requested';
   const entry = findNextCatchUp(record, now) ?? (isRequested ? latest : undefined);

@@ -1,6 +1,7 @@
 import { currentScheduleOf, type JobRecord } from '../record/job-record.js';
 import { decided } from '../record/job-transitions.js';
 import { findNotDoneSpans, withoutDecisions } from '../record/past-runs.js';
+import { findRunningTimes } from '../record/requested-runs.js';
 import { contains, spanAt, subtract, within, type Span } from '../record/span.js';
 import type { TimeEntry } from '../record/time-entry.js';
 import {
@@ -51,8 +52,7 @@ export function findResolvableParts(run: IncompleteRun, span: Span): Span[] {
 
 /** Returns the parts of the span whose times are not done, and not running. */
 export function findResolvableTimes(record: JobRecord, span: Span): Span[] {
-  const running = [...record.times, ...(record.requests ?? [])].filter(({ state }) => state === 'running');
-  const runningSpans = running.map(({ time }) => spanAt(time));
+  const runningSpans = findRunningTimes(record).map(spanAt);
   return within(findNotDoneSpans(record), span).flatMap((part) => subtract(part, runningSpans));
 }
 

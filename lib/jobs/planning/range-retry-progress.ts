@@ -11,7 +11,7 @@ import {
 } from '../record/job-record.js';
 import { contains, spanAt } from '../record/span.js';
 import { isNotDone, MOST_OUTCOME_SPANS } from '../record/outcomes.js';
-import { findRequests } from '../record/requested-runs.js';
+import { findRunningTimes } from '../record/requested-runs.js';
 import { findFailedRun, findOpenRangeRetries, findRemainingSpans } from '../record/range-retries.js';
 import { findRetry } from './incomplete-run.js';
 import { findWaitingSpans } from './waiting-runs.js';
@@ -35,7 +35,7 @@ export function findRangeRetryEnd(record: JobRecord, retry: RangeRetry, own: Job
   const run = findFailedRun(record, retry);
   if (run) return { reason: 'failure', run };
   const current = findCurrentSchedule(record);
-  if (!current || isRunning(record)) return undefined;
+  if (!current || findRunningTimes(record).length > 0) return undefined;
   if (scheduleIdOf(current) !== retry.schedule) return { reason: 'other schedule' };
   if (isAboutToBeDropped(record, retry)) return { reason: 'full list' };
   const isRecorded = !isPaused(record) && (current.nextAt ?? 0) > (retry.delayedUntil ?? retry.last);
@@ -52,7 +52,7 @@ export function findRangeRetryRun(record: JobRecord, own: JobSchedule, now: numb
       return time === undefined ? [] : { time, requestedAt: retry.requestedAt };
     });
   const [run] = runs;
-  if (!run || isRunning(record) || isRegularRunDue(record, now)) return undefined;
+  if (!run || findRunningTimes(record).length > 0 || isRegularRunDue(record, now)) return undefined;
   return startsAnyway(record, run.time, now) ? undefined : run;
 }
 
@@ -74,10 +74,6 @@ function isAboutToBeDropped(record: JobRecord, retry: RangeRetry): boolean {
 
 function isOwn({ schedule }: RangeRetry, own: JobSchedule): boolean {
   return schedule === scheduleIdOf(own);
-}
-
-function isRunning(record: JobRecord): boolean {
-  return record.times.some(({ state }) => state === 'running') || findRequests(record, 'running').length > 0;
 }
 
 /** Whether a scheduled time has come, and still has its grace period to start. */

@@ -43,6 +43,11 @@ export function findRequests({ requests = [] }: JobRecord, state: RequestedRun['
   return requests.filter((request) => request.state === state);
 }
 
+/** Returns the times whose regular or requested run has not ended. */
+export function findRunningTimes({ times, requests = [] }: JobRecord): number[] {
+  return [...times, ...requests].filter(({ state }) => state === 'running').map(({ time }) => time);
+}
+
 export function isOpenRequest({ state }: RequestedRun): boolean {
   return state !== 'done' && state !== 'resolved';
 }

@@ -14,7 +14,7 @@ import { compareEvents, keyOf, readEvents, type JobEvents, type StoredEvent } fr
 import { findEventsOfVariant, findMissingIds, type Identity } from './old-formats/event-owners.js';
 import { importHistory } from './old-formats/history-import.js';
 import { decodeRecord, isRecordLog, ledgerLogOf, rangeRetryLogOf } from './record-format.js';
-import { inSlices } from './slices.js';
+import { inSlices, mapInSlices } from './slices.js';
 
 /** The data that the logs have about one job. */
 export interface StoredJob {
@@ -61,9 +61,7 @@ export async function readJobs(
   now: number,
 ): Promise<StoredJob[]> {
   const recordLogs = [...logs].filter(([log]) => isRecordLog(log));
-  const copies = await inSlices(recordLogs, (slice) =>
-    slice.flatMap(([log]) => readRecord(entriesOfRecord(logs, log), now) ?? []),
-  );
+  const copies = await mapInSlices(recordLogs, ([log]) => readRecord(entriesOfRecord(logs, log), now) ?? []);
   const events = await inSlices(
     [...logs].filter(([log]) => !isRecordLog(log)),
     (slice) => readEvents(new Map(slice)),
@@ -84,9 +82,7 @@ export async function readJobs(
     ...expectedJobs.map((expected) => ({ ...traceOf(expected.job, expected.schedule.text), expected })),
     ...stored,
   ];
-  return inSlices(groupById(traces), (families) =>
-    families.flatMap(splitByVariant).map((job) => toStoredJob(job, now)),
-  );
+  return mapInSlices(groupById(traces), (family) => splitByVariant(family).map((job) => toStoredJob(job, now)));
 }
 
 export function traitsOf({ id, name, key }: Pick<Trace, 'id' | 'name' | 'key'>): string[] {
