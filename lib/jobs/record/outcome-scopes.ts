@@ -25,13 +25,19 @@ export class Scopes {
     return span.scope === undefined || this.hasTime(span.scope, time);
   }
 
+  /** Returns undefined if the record has dropped one of these schedules, or if it can't be read. */
+  timesOf(scope: string): TimeAfter | undefined {
+    if (!this.#times.has(scope)) this.#times.set(scope, this.#read(scope));
+    return this.#times.get(scope);
+  }
+
   hasTime(scope: string, time: number): boolean {
-    return this.#timesOf(scope)?.(time - 1) === time;
+    return this.timesOf(scope)?.(time - 1) === time;
   }
 
   /** Whether each schedule can be read, and none has this time. */
   isUnscheduled(time: number): boolean {
-    return this.#ids.every((id) => this.#timesOf(id) !== undefined && !this.hasTime(id, time));
+    return this.#ids.every((id) => this.timesOf(id) !== undefined && !this.hasTime(id, time));
   }
 
   /** Returns a scope that has the times of both spans, and none between them. */
@@ -40,7 +46,7 @@ export class Scopes {
     const fits = (each: OutcomeSpan, scope: string): boolean =>
       each.scope === undefined ? each.first === each.last && this.hasTime(scope, each.first) : each.scope === scope;
     return (given === undefined ? this.#listScopes() : [given]).find(
-      (scope) => fits(span, scope) && fits(next, scope) && (this.#timesOf(scope)?.(span.last) ?? 0) >= next.first,
+      (scope) => fits(span, scope) && fits(next, scope) && (this.timesOf(scope)?.(span.last) ?? 0) >= next.first,
     );
   }
 
@@ -58,10 +64,10 @@ export class Scopes {
     // Two schedules can miss the same downtime. One range then stands for both, so that the list stays short.
     if (span.scope === undefined && (!isSingle || foreign === undefined)) return [];
     if (own === foreign && !(isSingle && span.scope)) return [];
-    const ownAfter = this.#timesOf(own);
+    const ownAfter = this.timesOf(own);
     if (!ownAfter) return isSingle && other.outcome === 'done' ? [other] : [];
     if (isSingle) return this.hasTime(own, other.first) ? [] : [other];
-    const foreignAfter = this.#timesOf(foreign ?? this.#ids.join(SEPARATOR));
+    const foreignAfter = this.timesOf(foreign ?? this.#ids.join(SEPARATOR));
     const overlap = { first: Math.max(span.first, other.first), last: Math.min(span.last, other.last) };
     const parts = foreignAfter ? findForeignParts(overlap, ownAfter, foreignAfter) : [];
     return parts.length <= MOST_PARTS || other.outcome === 'done' ? parts : [];
@@ -76,12 +82,6 @@ export class Scopes {
     const ids = this.#ids;
     const groups = ids.map((_, index) => ids.slice(0, index + 1).sort()).slice(1);
     return [...ids, ...groups.map((group) => group.join(SEPARATOR))];
-  }
-
-  /** Returns undefined if the record has dropped one of these schedules, or if it can't be read. */
-  #timesOf(scope: string): TimeAfter | undefined {
-    if (!this.#times.has(scope)) this.#times.set(scope, this.#read(scope));
-    return this.#times.get(scope);
   }
 
   #read(scope: string): TimeAfter | undefined {

@@ -1,14 +1,7 @@
 import { JOB_KINDS } from '../job-kind.js';
 import { countTimes } from '../schedule/scheduled-times.js';
 import { readStoredSchedule } from '../schedule/stored-schedule.js';
-import {
-  currentScheduleOf,
-  findCurrentSchedule,
-  isInPause,
-  MOST_SCHEDULES,
-  scheduleIdOf,
-  type JobRecord,
-} from './job-record.js';
+import { currentScheduleOf, findCurrentSchedule, isInPause, MOST_SCHEDULES, type JobRecord } from './job-record.js';
 import type { OpenSpan } from './ledger.js';
 import { findRequestSpans, keepsOutcomes, toEntrySpans } from './outcome-facts.js';
 import { overlay } from './outcome-merge.js';
@@ -135,9 +128,8 @@ export function hasOnlyUnknownTimes(record: JobRecord, span: Span): boolean {
 export function liesBetweenRuns(record: JobRecord, span: Span): boolean {
   const range = findNotDoneSpans(record).find((each) => contains(each, span));
   const isRecorded = [...record.times, ...(record.requests ?? [])].some(({ time }) => contains(span, spanAt(time)));
-  const schedule = record.schedules.find((each) => scheduleIdOf(each) === range?.schedule);
-  if (!range || isRecorded || schedule?.zone === undefined) return false;
-  const timeAfter = readStoredSchedule(schedule.text, schedule.zone);
+  if (range?.schedule === undefined || isRecorded) return false;
+  const timeAfter = new Scopes(record.schedules).timesOf(range.schedule);
   if (!timeAfter || timeAfter(span.first - 1) <= span.last) return false;
   // The scheduler has a further run if it moves a time that a change of the clocks skips.
   return range.count === undefined || range.hasMore === true || countTimes(timeAfter, range)?.count === range.count;

@@ -1,11 +1,11 @@
 import { MAX_LOG_ENTRIES } from '../../stores/support/shared-logs.js';
-import { scheduleIdOf, type JobRecord } from '../record/job-record.js';
+import type { JobRecord } from '../record/job-record.js';
+import { Scopes } from '../record/outcome-scopes.js';
 import type { NotDoneSpan } from '../record/outcomes.js';
 import { findNotDoneSpans, findOutcomes } from '../record/past-runs.js';
 import { overlaps } from '../record/span.js';
 import type { JobEvents } from '../storage/job-events.js';
 import { findGaps } from '../storage/old-formats/history-import.js';
-import { readStoredSchedule } from '../schedule/stored-schedule.js';
 
 /** Successive scheduled times of a `@Cron` method that are neither completed nor resolved, and have the same result. */
 export interface NotDoneRange {
@@ -57,11 +57,10 @@ export function findMissedTimes(record: JobRecord, events: JobEvents): MissedTim
   const shownFrom = starts.length < MAX_LOG_ENTRIES ? 0 : Math.min(...starts);
   const known = findOutcomes(record).filter(({ outcome }) => outcome !== 'empty');
   const later = [...starts, ...known.filter(({ outcome }) => outcome !== 'paused').map(({ first }) => first)];
-  const missed = findNotDoneSpans(record).flatMap(({ first, last, outcome, schedule }): MissedTimes[] => {
+  const missed = findNotDoneSpans(record).flatMap(({ first, last, outcome, schedule = '' }): MissedTimes[] => {
     if ((outcome !== 'missed' && outcome !== 'skipped') || last < shownFrom) return [];
     const next = Math.min(...later.filter((time) => time > last));
-    const { text = '', zone } = record.schedules.find((each) => scheduleIdOf(each) === schedule) ?? {};
-    const until = Math.min(next, (zone && readStoredSchedule(text, zone)?.(last)) || Infinity);
+    const until = Math.min(next, new Scopes(record.schedules).timesOf(schedule)?.(last) ?? Infinity);
     return [{ result: outcome, scheduledAt: new Date(first), ...(next < Infinity && { until: new Date(until) }) }];
   });
   const gaps = record.outcomes?.keptFrom ? [] : findGaps(events);
