@@ -62,8 +62,13 @@ export function toSpansOfDroppedEntries(
   return toEntrySpans(record, unlisted, Infinity);
 }
 
+/** Returns the outcomes of completions that are found late, unless they can be other work. */
+export function toLateCompletions(copies: readonly Outcomes[], times: readonly number[]): OutcomeSpan[] {
+  return times.filter((time) => !mayBeOfOtherKey(copies, time)).map((time) => ({ ...spanAt(time), outcome: 'done' }));
+}
+
 /** Whether a completion of this time can be that of another key than its failed or lost run, which is other work. */
-export function mayBeOfOtherKey(copies: readonly Outcomes[], time: number): boolean {
+function mayBeOfOtherKey(copies: readonly Outcomes[], time: number): boolean {
   if (copies.every(({ severalKeysUntil = 0 }) => severalKeysUntil < time)) return false;
   return copies
     .flatMap(({ spans }) => spans)

@@ -23,8 +23,7 @@ import {
 } from './job-record.js';
 import { toLedger } from './ledger-facts.js';
 import type { Ledger } from './ledger.js';
-import { spanAt, type Span } from './span.js';
-import { mayBeOfOtherKey, toOutcomes, toSpansOfDroppedEntries } from './outcome-facts.js';
+import { toLateCompletions, toOutcomes, toSpansOfDroppedEntries } from './outcome-facts.js';
 import { concatOutcomes } from './outcome-merge.js';
 import { Scopes } from './outcome-scopes.js';
 import type { Outcomes, OutcomeSpan } from './outcomes.js';
@@ -142,22 +141,20 @@ function mergeFacts(record: JobRecord, { all, times, outcomes }: Copies, now: nu
 }
 
 /** An instance can store a completion only after another one has settled its time, as after an outage. */
-function findLateCompletions({ times, outcomes }: Copies, settledBefore: number): Span[] {
-  return times
-    .filter(({ type, state, time }) => type === 'method' && state === 'done' && time < settledBefore)
-    .filter(({ time }) => !mayBeOfOtherKey(outcomes, time))
-    .map(({ time }) => spanAt(time));
+function findLateCompletions({ times, outcomes }: Copies, settledBefore: number): OutcomeSpan[] {
+  const completed = times.flatMap(({ type, state, time }) => (type === 'method' && state === 'done' ? time : []));
+  const late = completed.filter((time) => time < settledBefore);
+  return toLateCompletions(outcomes, late);
 }
 
 /** Adds the late completions and the gaps first, because the times of an unseen schedule depend on them. */
 function outcomesWithGaps(
   outcomes: readonly Outcomes[],
   { merged, gaps }: MergedFacts,
-  lateCompletions: readonly Span[],
+  lateCompletions: readonly OutcomeSpan[],
 ): readonly Outcomes[] {
-  const done = lateCompletions.map((span): OutcomeSpan => ({ ...span, outcome: 'done' }));
   const inGaps = gaps.flatMap((gap) => toGapOutcomes(merged, gap));
-  const known = [...outcomes, { keptFrom: 0, spans: [...done, ...inGaps] }];
+  const known = [...outcomes, { keptFrom: 0, spans: [...lateCompletions, ...inGaps] }];
   return [...known, { keptFrom: 0, spans: findTimesOfUnseenSchedule(merged, known) }];
 }
 
