@@ -1,13 +1,14 @@
 import type { JobSchedule } from '../job.js';
 import {
   currentScheduleOf,
+  enclosesBacklog,
   findCurrentSchedule,
   hasCommonTimes,
   isPaused,
   scheduleIdOf,
   type JobRecord,
 } from '../record/job-record.js';
-import { enclosesBacklog, toOpenSpan } from '../record/ledger-facts.js';
+import { toOpenSpan } from '../record/ledger-facts.js';
 import { opened, withTidyLedger } from '../record/ledger-transitions.js';
 import type { OpenSpan } from '../record/ledger.js';
 import { givenUpSpansOf } from '../record/past-runs.js';

@@ -1,5 +1,4 @@
-import { currentScheduleOf, findCurrentSchedule, type JobRecord } from '../record/job-record.js';
-import { enclosesBacklog } from '../record/ledger-facts.js';
+import { currentScheduleOf, enclosesBacklog, findCurrentSchedule, type JobRecord } from '../record/job-record.js';
 import { isNotDone } from '../record/outcomes.js';
 import { closedSpansOf } from '../record/past-runs.js';
 import { overlaps, spanAt, subtract, type Span } from '../record/span.js';

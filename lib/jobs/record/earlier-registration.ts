@@ -1,5 +1,4 @@
 import { pausedSpansOf, scheduleIdOf, type JobRecord, type RecordedSchedule } from './job-record.js';
-import type { OpenSpan } from './ledger.js';
 import { overlaps, subtract } from './span.js';
 import type { Outcomes, OutcomeSpan } from './outcomes.js';
 import type { TimeEntry } from './time-entry.js';
@@ -61,14 +60,6 @@ export function inRegisteredBacklog(entry: TimeEntry, schedules: readonly Record
     (each) => each.since < backlog && each.nextAt !== undefined && scheduleIdOf(each) === entry.schedule,
   );
   return registered ? { ...entry, backlog: registered.since } : entry;
-}
-
-/** Returns the times of the gap that have no entry. An instance that has the job counts them. */
-export function toMissedSpans(record: JobRecord, { earlier, until }: Gap): OpenSpan[] {
-  const { catchesUpAll, nextAt: first = Infinity } = earlier;
-  if (!catchesUpAll || first >= until) return [];
-  const span = { first, last: until - 1, schedule: scheduleIdOf(earlier), result: 'missed', executions: 0 } as const;
-  return subtract(span, pausedSpansOf(record));
 }
 
 /** Returns the outcome of the times of the gap. A stored completion still replaces it. */

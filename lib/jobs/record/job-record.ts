@@ -189,6 +189,14 @@ export function runOf(record: JobRecord, entry: TimeEntry): TimeEntry {
   return (entry.type === 'call' && findTime(record, entry.time)) || entry;
 }
 
+/** Whether the job owes each scheduled time between two successive entries, and has started none of them. */
+export function enclosesBacklog(record: JobRecord, one: TimeEntry, other: TimeEntry): boolean {
+  // A call can have ended after the job was registered again, so only its loop knows the backlog of that time.
+  const [entry, next] = [runOf(record, one), runOf(record, other)];
+  const isSameBacklog = entry.backlog !== undefined && entry.backlog === next.backlog;
+  return isSameBacklog && entry.schedule === next.schedule && (entry.executions === 0 || next.executions === 0);
+}
+
 /** A loop with an interval has no common times either. */
 export function hasCommonTimes({ label }: JobRecord, { isInterval }: RecordedSchedule): boolean {
   return JOB_KINDS[label.kind].hasCommonTimes && !isInterval;

@@ -1,9 +1,10 @@
 import { JOB_KINDS } from '../job-kind.js';
+import { toGapOutcomes, type Gap } from './earlier-registration.js';
 import {
   currentScheduleOf,
+  enclosesBacklog,
   findCurrentSchedule,
   isInPause,
-  runOf,
   scheduleIdOf,
   type JobRecord,
 } from './job-record.js';
@@ -18,12 +19,16 @@ export function toOpenSpan({ time, schedule, state, executions }: TimeEntry): Op
   return { ...spanAt(time), schedule, result: state === 'failed' ? state : interruption, executions, count: 1 };
 }
 
-/** Whether the job owes each scheduled time between two successive entries, and has started none of them. */
-export function enclosesBacklog(record: JobRecord, one: TimeEntry, other: TimeEntry): boolean {
-  // A call can have ended after the job was registered again, so only its loop knows the backlog of that time.
-  const [entry, next] = [runOf(record, one), runOf(record, other)];
-  const isSameBacklog = entry.backlog !== undefined && entry.backlog === next.backlog;
-  return isSameBacklog && entry.schedule === next.schedule && (entry.executions === 0 || next.executions === 0);
+/** Returns the times of the gap that have no entry. An instance that has the job counts them. */
+export function toMissedSpans(record: JobRecord, gap: Gap): OpenSpan[] {
+  const missed = gap.earlier.catchesUpAll ? toGapOutcomes(record, gap) : [];
+  return missed.map(({ first, last, schedule }) => ({
+    first,
+    last,
+    schedule: schedule!,
+    result: 'missed',
+    executions: 0,
+  }));
 }
 
 /**

@@ -4,7 +4,6 @@ import {
   inRegisteredBacklog,
   joinRegistrations,
   toGapOutcomes,
-  toMissedSpans,
   type Gap,
 } from './earlier-registration.js';
 import {
@@ -21,7 +20,7 @@ import {
   type RequestedRun,
   type RangeRetry,
 } from './job-record.js';
-import { toLedger } from './ledger-facts.js';
+import { toLedger, toMissedSpans } from './ledger-facts.js';
 import type { Ledger } from './ledger.js';
 import { toLateCompletions, toOutcomes, toSpansOfDroppedEntries } from './outcome-facts.js';
 import { concatOutcomes } from './outcome-merge.js';
