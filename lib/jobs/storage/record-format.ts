@@ -13,7 +13,7 @@ import {
   type RangeRetry,
   type RunDurations,
 } from '../record/job-record.js';
-import { OPEN_RESULTS, type Ledger, type OpenSpan } from '../record/ledger.js';
+import { OPEN_RESULTS, type OpenSpan } from '../record/ledger.js';
 import type { Span } from '../record/span.js';
 import { OUTCOMES, type Outcomes, type OutcomeSpan } from '../record/outcomes.js';
 import { MISS_CAUSES, RUN_STATES } from '../record/time-entry.js';
@@ -176,16 +176,16 @@ const CHECKS = new Map<unknown, [string, Check][]>(
 const LONGEST_TEXT = 150;
 const LOG_NAME = /^([0-9a-f]{12}) record$/;
 
+/** The logs beside that of a record. */
+export const SIDE_LOGS = ['ledger', 'series'] as const;
+export type SideLog = (typeof SIDE_LOGS)[number];
+
 export function recordLogOf(recordId: string): string {
   return `${recordId} record`;
 }
 
-export function ledgerLogOf(recordLog: string): string {
-  return recordLog.replace(/record$/, 'ledger');
-}
-
-export function rangeRetryLogOf(recordLog: string): string {
-  return recordLog.replace(/record$/, 'series');
+export function sideLogOf(recordLog: string, side: SideLog): string {
+  return recordLog.replace(/record$/, side);
 }
 
 export function isRecordLog(log: string): boolean {
@@ -223,20 +223,13 @@ export function encodeRecord(record: JobRecord): string[] {
 }
 
 /** The open spans come first: if only the first entries are written, no closed spans must be joined across them. */
-export function encodeLedger(ledger: Ledger | undefined): string[] {
+export function encodeSideLog({ ledger, rangeRetries = [] }: JobRecord, side: SideLog): string[] {
+  if (side === 'series') return toEntries(rangeRetries.map((each) => encodeItem('series', each)));
   const { open = [], closed = [] } = ledger ?? {};
   return toEntries([
     ...open.map((span) => encodeItem('open', span)),
     ...closed.map((span) => encodeItem('closed', span)),
   ]);
-}
-
-export function encodeRangeRetries({ rangeRetries = [] }: JobRecord): string[] {
-  return toEntries(rangeRetries.map((each) => encodeItem('series', each)));
-}
-
-export function isSameLedger(one: Ledger | undefined, other: Ledger | undefined): boolean {
-  return one === other || encodeLedger(one).join() === encodeLedger(other).join();
 }
 
 function toEntries(items: readonly string[]): string[] {

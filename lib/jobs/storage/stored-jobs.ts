@@ -13,7 +13,7 @@ import { merge } from '../record/record-merge.js';
 import { compareEvents, keyOf, readEvents, type JobEvents, type StoredEvent } from './job-events.js';
 import { findEventsOfVariant, findMissingIds, type Identity } from './old-formats/event-owners.js';
 import { importHistory } from './old-formats/history-import.js';
-import { decodeRecord, isRecordLog, ledgerLogOf, rangeRetryLogOf } from './record-format.js';
+import { decodeRecord, isRecordLog, SIDE_LOGS, sideLogOf } from './record-format.js';
 import { inSlices, mapInSlices } from './slices.js';
 
 /** The data that the logs have about one job. */
@@ -39,9 +39,9 @@ type Trace = Identity & {
   readonly expected?: ExpectedJob;
 };
 
-/** Returns the entries of the log of a record, and those of its ledger and its range retries. */
+/** Returns the entries of the log of a record, and those of its side logs. */
 export function entriesOfRecord(logs: SharedLogs, recordLog: string): string[] {
-  return [recordLog, ledgerLogOf(recordLog), rangeRetryLogOf(recordLog)].flatMap((log) => logs.get(log) ?? []);
+  return [recordLog, ...SIDE_LOGS.map((side) => sideLogOf(recordLog, side))].flatMap((log) => logs.get(log) ?? []);
 }
 
 /** Returns undefined if the entries have no record. */

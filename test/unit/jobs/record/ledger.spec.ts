@@ -9,7 +9,7 @@ import {
 import type { OpenSpan } from '../../../../lib/jobs/record/ledger.js';
 import { contains, spanAt } from '../../../../lib/jobs/record/span.js';
 import { merge } from '../../../../lib/jobs/record/record-merge.js';
-import { decodeRecord, encodeLedger } from '../../../../lib/jobs/storage/record-format.js';
+import { decodeRecord, encodeSideLog } from '../../../../lib/jobs/storage/record-format.js';
 import { MAX_LOG_ENTRIES } from '../../../../lib/stores/support/shared-logs.js';
 import { Prng } from '../../../verification/simulation/prng.js';
 import { DAILY, DAY, entry, record, schedule, T } from '../record-fixtures.js';
@@ -55,7 +55,7 @@ describe('The ledger', () => {
       job = { ...fail(job, 2 * day), settledBefore: spanOf(2 * day).first };
       if (day % 2 === 1) job = spanResolved(job, spanOf(2 * day), NOW);
     }
-    const entries = encodeLedger(job.ledger);
+    const entries = encodeSideLog(job, 'ledger');
     const [summary] = job.ledger!.open;
     expect([countOf(job), summary!.isSummary]).toEqual([70, true]);
     expect(job.ledger!.open.length).toBeLessThanOrEqual(MOST_OPEN_SPANS);
