@@ -1,7 +1,7 @@
 import type { LockOptionsError } from '../common/errors.js';
 import { quote } from '../common/redact.js';
 import { commandFor } from '../jobs/reporting/texts/advice.js';
-import type { RunJobResult } from '../jobs/scheduled-jobs.js';
+import type { RunJobResult } from '../jobs/monitoring/operator-commands.js';
 import type { LockManager } from '../manager/lock-manager.js';
 import type { JobRequest } from './protocol.js';
 import { outcomeOf } from '../jobs/record/past-runs.js';
@@ -16,7 +16,8 @@ export function recordRequest(
   if ('at' in request) return locks.retryJob(name, { at: new Date(request.at), ifIncomplete: true });
   if ('first' in request && request.action === 'retry')
     return locks.retryJob(name, { at: new Date(request.first), until: new Date(request.last), ifIncomplete: true });
-  if ('first' in request) return locks.scheduledJobs.resolve(name, { first: request.first, last: request.last });
+  if ('first' in request)
+    return locks.scheduledJobs.commands.resolve(name, { first: request.first, last: request.last });
   switch (request.action) {
     case 'retry':
       return locks.retryJob(name, new Date(request.scheduledAt));
