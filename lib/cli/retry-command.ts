@@ -105,10 +105,7 @@ function warnOfRepeat(job: WatchedJob, at: Date, flags: string): string {
   // The runs of a loop are its calls, and a retry skips the completed ones.
   if (job.isLoop) return '';
   const outcome = outcomeOf(job.record, Number(at));
-  // The history can reach further back than the outcomes.
-  const isCompleted =
-    outcome === 'done' ||
-    job.runs.some(({ scheduledAt, result }) => result === 'done' && Number(scheduledAt) === Number(at));
+  const isCompleted = outcome === 'done';
   if (!isCompleted && outcome !== 'unknown') return '';
   const risk = isCompleted
     ? 'A run has already completed this time, so its work is done again.'
