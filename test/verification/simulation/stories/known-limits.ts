@@ -196,9 +196,9 @@ export const KNOWN_LIMITS: readonly KnownLimit[] = [
   },
   {
     name: 'the check and the log are behind while runs are not recorded',
-    reason: 'They ask for a look at the data, or a mark corrects them. A mark does not say when its run has succeeded.',
+    reason: 'They ask for a look at the data, or a mark corrects them.',
     rules: ['the log names a completed time', 'the check names a completed time', 'a job without a problem is overdue'],
-    example: { scenario: 'history fails', seed: 25 },
+    example: { scenario: 'history fails', seed: 16 },
     applies: (time, seen, facts) => {
       const [lastRun] = [...facts.runsFor(time), ...seen.runs.filter(({ until }) => until < time).slice(-1)];
       const failure = lastRun && findHistoryFailure(seen, lastRun.until, lastRun.until);
