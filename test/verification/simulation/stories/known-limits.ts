@@ -3,6 +3,9 @@ import { includesTime, isDuring, type Observations, type Outage, type Run } from
 import { readCheck, readWarning } from './reports.js';
 import { DAY, hasTime, HOUR, MINUTE, nextTime } from './story.js';
 
+/** The longest round trip in a story. */
+const RENEWAL_MS = 25;
+
 /** A situation in which the package breaks some rules of the stories. The same rules still count in any other. */
 export interface KnownLimit {
   readonly name: string;
@@ -163,14 +166,13 @@ export const KNOWN_LIMITS: readonly KnownLimit[] = [
     rules: REPORTS_OF_A_COMPLETED_RUN,
     example: { scenario: 'history fails', seed: 35 },
     applies: (time, seen, facts) =>
-      facts
-        .runsFor(time)
-        .some(
-          (run) =>
-            run.result === 'done' &&
-            (findHistoryFailure(seen, run.until, run.life.until)?.from ?? 0) >= run.from &&
-            findFirstMistake(run, seen, facts) >= findMarkExpiry(run),
-        ),
+      facts.runsFor(time).some(
+        (run) =>
+          run.result === 'done' &&
+          // A repetition renews its lock between the write of its start and its first line.
+          (findHistoryFailure(seen, run.until, run.life.until)?.from ?? 0) >= run.from - RENEWAL_MS &&
+          findFirstMistake(run, seen, facts) >= findMarkExpiry(run),
+      ),
   },
   {
     name: 'unrecorded runs look missed if no instance looks before the last of their marks has expired',
