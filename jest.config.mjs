@@ -82,6 +82,7 @@ const LEAST_USER = [
 ];
 /** They check what happens within a span of real time, so they must not share the cores with simulations and compilers. */
 const REAL_TIME = [
+  'integration/upgrade/stores',
   'verification/faults/{lab,leader-election,node-faults,process-exit,replicas/replicas}',
   'verification/history/history',
 ];
@@ -132,7 +133,7 @@ export default {
       project('slow-unit', SLOW_UNIT, long),
       project('further-stores', ['stores/**/*', ...[CONSENSUS, ...MAIN_STORES].map(except)], withPostgres),
       project('consensus', [CONSENSUS], long),
-      project('integration', ['{integration,support}/**/*', ...[NEST, MAIN_DOCS, PACKED].map(except)], {
+      project('integration', ['{integration,support}/**/*', ...[NEST, MAIN_DOCS, PACKED, ...REAL_TIME].map(except)], {
         ...long,
         ...withPostgres,
       }),
