@@ -271,6 +271,11 @@ describe('The page of the demo', () => {
     expect(underOtherName.resume().statusCode).toBe(403);
   });
 
+  // This comes before the freeze, which can break a request of the billing job to the bank.
+  it('has printed nothing since the address', () => {
+    expect(demo.output).toMatch(/\nResults\n[^]*Press Ctrl-C to stop\.\n$/);
+  });
+
   it('says on a phone that the demo is frozen, until it responds again', async () => {
     await page.setViewportSize(PHONE);
     demo.freeze();
@@ -284,8 +289,7 @@ describe('The page of the demo', () => {
     await card('Instances').getByText('running').first().waitFor();
   });
 
-  it('has printed nothing since the address, and ends on Ctrl-C in the middle of a scenario', async () => {
-    expect(demo.output).toMatch(/\nResults\n[^]*Press Ctrl-C to stop\.\n$/);
+  it('ends on Ctrl-C in the middle of a scenario', async () => {
     await page.setViewportSize({ width: 1280, height: 720 });
     expect(await press(DEPLOY)).toBe(202);
     await card(DEPLOY).getByRole('button', { name: 'Running' }).waitFor();
