@@ -1,7 +1,7 @@
 import type { LockOptionsError } from '../common/errors.js';
 import { quote } from '../common/redact.js';
 import { commandFor } from '../jobs/reporting/texts/advice.js';
-import type { RunJobResult } from '../jobs/monitoring/operator-commands.js';
+import type { RunJobResult } from '../jobs/reporting/job-status.js';
 import type { LockManager } from '../manager/lock-manager.js';
 import type { JobRequest } from './protocol.js';
 import { outcomeOf } from '../jobs/record/past-runs.js';

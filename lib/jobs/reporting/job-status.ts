@@ -36,6 +36,13 @@ export interface HangingRun {
   readonly usualMs?: number | undefined;
 }
 
+/**
+ * - `started`: this instance starts the run at once.
+ * - `requested`: the run starts when an instance that has the job sees the request, and the key is free.
+ * - `running`, `paused`: the job is in this state, so nothing was requested.
+ */
+export type RunJobResult = 'started' | 'requested' | 'running' | 'paused';
+
 /** One run of a scheduled job. */
 export interface JobRun {
   /** `lost`: the lock was lost during the run, for example because the process was killed, or a shutdown has interrupted the run. */
