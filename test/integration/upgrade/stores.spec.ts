@@ -153,8 +153,8 @@ describe.each(STORES)('A rolling deploy from the last release on $name', (store)
   });
 
   describe('with scheduled jobs', () => {
-    // Kubernetes can't keep up with all these jobs in each second.
-    const periodMs = store.name === 'Kubernetes' ? 3000 : 1000;
+    // A backlog never ends if a run takes longer than its period, and these stores wait for the disk at each write.
+    const periodMs = /etcd|ZooKeeper|Kubernetes/.test(store.name) ? 4000 : 2000;
     const schedule = `*/${periodMs / 1000} * * * * *`;
     const calls: Call[] = [];
     const ticksOf = (name: string): number[] => calls.flatMap((call) => (call.name === name ? call.tick : []));
