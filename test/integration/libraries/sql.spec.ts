@@ -34,8 +34,8 @@ const HIDDEN_ENDINGS: Record<Family, string[]> = {
 const UNRECOGNIZED_ENDINGS: Record<SqlDialect, string[]> = {
   postgres: [],
   mysql: ['CALL commits()', 'CALL commits_with_rows()', 'CALL commits_and_fails()'],
-  // This server has no system tables for procedures.
-  mariadb: ["EXECUTE IMMEDIATE 'COMMIT'", "EXECUTE IMMEDIATE 'ANALYZE TABLE counter'"],
+  // This server has no system tables for procedures. Prisma prepares each statement, which `EXECUTE IMMEDIATE` doesn't allow.
+  mariadb: ['BEGIN NOT ATOMIC COMMIT; END', 'BEGIN NOT ATOMIC ANALYZE TABLE counter; END'],
   sqlite: ['INSERT OR ROLLBACK INTO fencing_tokens SELECT * FROM fencing_tokens'],
 };
 const PROCEDURES = {
