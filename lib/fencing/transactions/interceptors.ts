@@ -35,6 +35,9 @@ export function createHandle<T extends object>(
   return handle;
 }
 
+/** By the replacement that a later one still covers. Otherwise, a pooled connection would keep one for each transaction. */
+const postponedRestorers = new WeakMap<object, () => void>();
+
 /** Replaces methods of an object that the library passes to the work itself. Returns a function that restores them. */
 export function intercept(target: any, interceptors: Interceptors): () => void {
   let isActive = true;
@@ -50,11 +53,12 @@ export function intercept(target: any, interceptors: Interceptors): () => void {
       },
     });
     Reflect.set(target, name, replacement);
-    return (): void => {
-      // If the library has returned a connection early, another transaction may have replaced the method again.
-      if (target[name] !== replacement) return;
+    return function restore(): void {
+      // The watch of this transaction, or another transaction on its connection, may have replaced the method again.
+      if (target[name] !== replacement) return void postponedRestorers.set(replacement, restore);
       if (isOwn) Reflect.set(target, name, original);
       else Reflect.deleteProperty(target, name);
+      postponedRestorers.get(original)?.();
     };
   });
   return () => {
