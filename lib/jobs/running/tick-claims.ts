@@ -1,3 +1,4 @@
+import { BoundedMap } from '../../common/bounded-map.js';
 import { LockBusyError, toUnavailableError } from '../../common/errors.js';
 import { parallelOption } from '../../common/lock-key.js';
 import type { Keys } from '../../locks/acquiring/acquirer.js';
@@ -17,6 +18,8 @@ import { describeClaimedKey } from './run-messages.js';
 const UNAWAITED_WORK_MS = 60_000;
 const SHORTEST_CLAIM_MS = 120_000;
 const LONGEST_CLAIM_MS = 86_400_000;
+/** An application can add and delete any number of jobs. */
+const MOST_CALLERS = 2000;
 
 /**
  * Each instance starts a cron job that has no lock of its own. If its code takes a key without waiting, it expects the
@@ -26,7 +29,7 @@ export class TickClaims {
   /** The keys that this instance has claimed. It can take them again. */
   readonly #claimed = new WeakMap<SchedulerScope, Set<string>>();
   /** Unnamed jobs with the same class name and method name have the same marks, so they share their claims. */
-  readonly #latest = new Map<string, { readonly time: number; readonly keys: Set<string> }>();
+  readonly #latest = new BoundedMap<string, { readonly time: number; readonly keys: Set<string> }>(MOST_CALLERS);
 
   constructor(private readonly context: JobContext) {}
 
