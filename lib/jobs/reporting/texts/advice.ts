@@ -30,7 +30,7 @@ export const ADVICE: Record<RunSituation, Advice | undefined> = {
       `Start an instance that has the job, or if it was removed on purpose, run ${forget}, which also drops the runs that it still owes.`,
   ],
   // An instance may be about to repeat the run, which `--forget` would drop.
-  'needs an instance': ['lockjoboverdue', () => 'If no instance has the job any more, start one.'],
+  'needs an instance': ['states-of-a-job', () => 'If no instance has the job any more, start one.'],
   'failed repetition': [
     'lockjobincomplete',
     ({ resolve }) =>
