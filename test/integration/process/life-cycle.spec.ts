@@ -40,12 +40,19 @@ const SCENARIOS: readonly ScenarioName[] = [
 /** Their work begins during the startup, so the shutdown doesn't wait for it before `onModuleDestroy`. */
 const WORK_AT_STARTUP = /in (onModuleInit|onApplicationBootstrap)$/;
 
-/** The beginning of the name of a scenario, and the problem that it causes. */
-const INTENDED_PROBLEMS: readonly [string, RegExp][] = [
-  ['an error in', /RangeError/],
-  ['close() before init()', /locked call: LockOptionsError$/],
-  ['both copies in one application', /more than once: Work\.poll/],
-];
+function intendedProblemOf(scenario: ScenarioName, version: string): RegExp | undefined {
+  if (scenario.startsWith('an error in')) return /RangeError/;
+  if (scenario === 'close() before init()') return /locked call: LockOptionsError$/;
+  // Nest 10 merges two equal imports of the scheduler.
+  if (scenario === 'both copies in one application' && !version.startsWith('10')) return /more than once: Work\.poll/;
+  return undefined;
+}
+
+function closedStoresOf(scenario: ScenarioName, version: string): number {
+  // Before Nest 12, such an error ends `close()` early. The store stays open for a further attempt, as a database does.
+  if (/^1[01]/.test(version) && /error in (onModuleDestroy|beforeApplicationShutdown)/.test(scenario)) return 0;
+  return /^(two applications|both copies)/.test(scenario) ? 2 : 1;
+}
 
 /** Checks that the work of each application ends before the first hook in which a database can close. */
 function expectWorkToEndFirst(lines: readonly string[], scenario: ScenarioName): void {
@@ -60,14 +67,13 @@ function expectWorkToEndFirst(lines: readonly string[], scenario: ScenarioName):
 }
 
 /** Checks that each lock store closes once, and that nothing fails unless the scenario causes it. */
-function expectCleanRun(lines: readonly string[], scenario: ScenarioName): void {
-  const stores = /^(two applications|both copies)/.test(scenario) ? 2 : 1;
-  expect(lines.filter((line) => line === 'store closed')).toHaveLength(stores);
+function expectCleanRun(lines: readonly string[], scenario: ScenarioName, version: string): void {
+  expect(lines.filter((line) => line === 'store closed')).toHaveLength(closedStoresOf(scenario, version));
   const problems = lines.filter((line, index) => {
     if (line.endsWith('LockShutdownError')) return index < lines.lastIndexOf('store closed');
     return /^(warning|error):|Error$|^status (?!200)/.test(line);
   });
-  const [, intended] = INTENDED_PROBLEMS.find(([name]) => scenario.startsWith(name)) ?? [];
+  const intended = intendedProblemOf(scenario, version);
   expect(problems.filter((line) => !intended?.test(line))).toEqual([]);
   expect(problems.length > 0).toBe(intended !== undefined);
 }
@@ -107,7 +113,7 @@ describe.each(['of the lock file', ...onlyIfThorough(Object.keys(OTHER_VERSIONS)
   async function check(kind: keyof Programs, scenario: ScenarioName): Promise<void> {
     const lines = await record(programs[kind], scenario);
     expectWorkToEndFirst(lines, scenario);
-    expectCleanRun(lines, scenario);
+    expectCleanRun(lines, scenario, version);
     expectLeadersToStartLast(lines);
   }
 
