@@ -1,15 +1,17 @@
 const { default: TestRunner } = require('jest-runner');
-const { readFileSync, writeFileSync } = require('node:fs');
+const { appendFileSync, readFileSync, writeFileSync } = require('node:fs');
 
 /** Stryker's first run writes this file into its copy of the project. The processes that try mutants read it. */
 const RECORD = 'recorded-tests.json';
+/** Has a line for each killed mutant. It is a file, because Stryker often replaces its processes. */
+const KILLERS = 'killers.txt';
 
-/** Neighboring mutants are mostly killed by the same file. */
-let lastKiller;
+/** A survivor loads all its files, which takes most of the time of a run. */
+const MOST_FILES = Number(process.env.MOST_FILES ?? Infinity);
 
 /**
  * For each mutant, Stryker names the tests that reach it, but Jest would still load all files, and go on after a
- * failure. This runner loads only the files of those tests, the quickest first, and stops after a failed one.
+ * failure. This runner loads only the files of those tests, and stops after a failed one.
  */
 module.exports = class MutantRunner extends TestRunner {
   /** @override */
@@ -22,10 +24,10 @@ module.exports = class MutantRunner extends TestRunner {
       if (!process.env.__STRYKER_ACTIVE_MUTANT__) record(results);
       return;
     }
-    for (const path of filesWith(new RegExp(testNamePattern, 'i'))) {
+    for (const path of filesWith(new RegExp(testNamePattern, 'i')).slice(0, MOST_FILES)) {
       await super.runTests([tests.find((test) => test.path === path)], watcher, options);
       if (results.some(({ numFailingTests }) => numFailingTests > 0)) {
-        lastKiller = path;
+        appendFileSync(KILLERS, `${path}\n`);
         return;
       }
     }
@@ -38,13 +40,16 @@ function record(results) {
     tests: testResults.map(({ fullName, duration }) => ({ fullName, duration })),
   }));
   writeFileSync(RECORD, JSON.stringify(files));
+  writeFileSync(KILLERS, '');
 }
 
+/** Neighboring mutants are mostly killed by the same files, so the latest killers come first, and then the quickest. */
 function filesWith(pattern) {
+  const killers = readFileSync(KILLERS, 'utf8');
   return JSON.parse(readFileSync(RECORD, 'utf8'))
     .map(({ path, tests }) => ({ path, tests: tests.filter(({ fullName }) => pattern.test(fullName)) }))
     .filter(({ tests }) => tests.length > 0)
     .map(({ path, tests }) => ({ path, ms: tests.reduce((sum, { duration }) => sum + duration, 0) }))
-    .sort((a, b) => Number(b.path === lastKiller) - Number(a.path === lastKiller) || a.ms - b.ms)
+    .sort((a, b) => killers.lastIndexOf(b.path) - killers.lastIndexOf(a.path) || a.ms - b.ms)
     .map(({ path }) => path);
 }
