@@ -1,5 +1,5 @@
 import { Facts, namesTime, PATIENCE_MS } from './facts.js';
-import { includesTime, isDuring, type Observations, type Outage, type Run } from './observations.js';
+import { includesTime, isDuring, type Life, type Observations, type Outage, type Run } from './observations.js';
 import { readCheck, readWarning } from './reports.js';
 import { DAY, hasTime, HOUR, MINUTE, nextTime } from './story.js';
 
@@ -95,8 +95,11 @@ export const KNOWN_LIMITS: readonly KnownLimit[] = [
     example: { scenario: 'faults', seed: 1521 },
     applies: (at, { lives }, facts) => {
       const last = facts.deployedAt(at).at(-1)!;
+      // The new schedule is confirmed by the first check after it has been alone for a round of checks.
+      const isInDoubt = (earlier: Life): boolean =>
+        earlier.until < last.until + PATIENCE_MS && last.until < Math.max(earlier.until, last.from) + PATIENCE_MS;
       return lives
-        .filter(({ schedule, until }) => schedule !== last.schedule && Math.abs(last.until - until) < PATIENCE_MS)
+        .filter((life) => life.schedule !== last.schedule && isInDoubt(life) && last.from < life.until + PATIENCE_MS)
         .some(({ schedule }) => at < nextTime(schedule, last.until) + PATIENCE_MS);
     },
   },
@@ -148,6 +151,18 @@ export const KNOWN_LIMITS: readonly KnownLimit[] = [
         outages.some((outage) => outage.style === 'partial' && isDuring(outage, life.from) && isDuring(outage, from));
       const runs = facts.runsFor(time);
       return facts.isPaused(time) && runs.length > 0 && runs.every(isInPartialHistory);
+    },
+  },
+  {
+    name: 'a run whose start is not recorded, and which then loses its lock, is started by an instance that waits',
+    reason: 'The store has no trace of that run. To wait for the history would stop each job while it fails.',
+    rules: ['a time starts twice without catchUp'],
+    example: { scenario: 'faults', seed: 1572 },
+    applies: (time, { outages }, facts) => {
+      const [first, ...later] = facts.runsFor(time);
+      const cut = outages.find((each) => isDuring(first!, each.from) && each.until > first!.until);
+      const hasFailedWrite = outages.some((each) => each !== cut && each.from <= first!.from && each.until >= time);
+      return first!.result === 'interrupted' && later.length === 1 && cut !== undefined && hasFailedWrite;
     },
   },
   {
