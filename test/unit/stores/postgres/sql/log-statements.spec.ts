@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { ADD, REMOVE } from '../../../../../lib/stores/postgres/sql/log-statements.js';
+import { ADD, ARCHIVE_PREFIX, REMOVE } from '../../../../../lib/stores/postgres/sql/log-statements.js';
 
 const MANY = Array.from({ length: 10_000 }, (_, index) => String(index));
 
@@ -14,4 +14,9 @@ describe('Two waiting changes of a log', () => {
     expect(REMOVE.merge!(change, change)).toBeUndefined();
     expect(ADD.merge!(change, change)).toBeUndefined();
   });
+});
+
+it('Two waiting additions to the archive become one with the entries of both, and the longer time', () => {
+  const first = { name: `${ARCHIVE_PREFIX}runs`, added: ['2'], ms: 5000, removed: [] };
+  expect(ADD.merge!(first, { ...first, added: ['1'], ms: 1000 })).toEqual({ ...first, added: ['1', '2'] });
 });
