@@ -156,6 +156,19 @@ describe.each(LOSSES)('After %s, one Redis', (_, lose, report) => {
   });
 });
 
+describe('A server that is empty at the first start', () => {
+  it('pauses for the time of `quarantine`, if that is given', async () => {
+    const { store } = await open((await start()).url, { quarantine: '1d' });
+    const [{ untilMs } = {}] = (await store.checkHealth()).nodes;
+    expect(untilMs).toBeGreaterThan(Date.now() + 2 * TTL_MS);
+  });
+
+  it('pauses as one of three nodes', async () => {
+    const servers = await Promise.all([start(), start(), start()]);
+    expect(await (await open('', { nodes: servers.map(({ url }) => url) })).ask()).toBe('paused');
+  });
+});
+
 describe('One Redis', () => {
   it('pauses for new instances as soon as a holder has missed its lock', async () => {
     const server = await start();

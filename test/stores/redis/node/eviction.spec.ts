@@ -32,6 +32,11 @@ describe('A Redis that evicts keys', () => {
     await expect(opened).rejects.toThrow(REFUSAL);
   });
 
+  it("is not accepted by the text 'false' of a variable", async () => {
+    const options = { nodes: [(await start('allkeys-lru')).url], allowEviction: 'false' as unknown as boolean };
+    await expect(open(options)).rejects.toThrow(LockOptionsError);
+  });
+
   it('is refused as one of three nodes', async () => {
     const servers = await Promise.all(['noeviction', 'allkeys-lru', 'noeviction'].map((policy) => start(policy)));
     await expect(open({ nodes: servers.map(({ url }) => url) })).rejects.toThrow(`:${servers[1]!.port}`);

@@ -485,3 +485,8 @@ it('A RedlockStore with the option `replicas` refuses a client that cannot open 
   await expect(opened).rejects.toBeInstanceOf(LockOptionsError);
   await expect(opened).rejects.toHaveProperty('value', 'replicas');
 });
+
+it('A RedlockStore with `replicas` writes no marks with the release, which would free the key before they have them', () => {
+  const settings = { nodeTimeoutMs: TTL_MS, quarantineMs: 0, log: () => undefined, waitsForReplicas: true };
+  expect(new RedlockStore([], settings, systemRuntime).combinesMarks).toBe(false);
+});

@@ -46,6 +46,16 @@ describe('The check of a node', () => {
     expect(onSharded).toHaveBeenCalledTimes(isSharded ? 1 : 0);
   });
 
+  it('makes grants wait until it has first ended, because the server may evict them', async () => {
+    const { add } = setUp();
+    const { client, check } = add({ status: 'connecting', fields: 'maxmemory_policy:allkeys-lru' });
+    await client.become('ready');
+    expect(check.pending).toBeDefined();
+    await check.pending;
+    expect(check.error).toMatchObject({ reason: expect.stringContaining('allkeys-lru') });
+    expect(check.pending).toBeUndefined();
+  });
+
   it('refuses a sharded server with a quarantine', async () => {
     const { checks, add } = setUp();
     add({ isSharded: true }, true);
