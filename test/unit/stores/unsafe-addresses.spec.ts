@@ -25,6 +25,7 @@ describe('A request for TLS', () => {
     { host, ssl: {} },
     { host, ca: 'certificate' },
     { host, url: `rediss://${host}` },
+    { host, url: `"rediss://${host}"` },
     { host, socket: { tls: true } },
     { socket: { host, tls: true }, tls: undefined },
     { connection: { host, ssl: true } },

@@ -6,6 +6,8 @@ import type { TLSSocket } from 'node:tls';
 import { LockOptionsError, LockUnavailableError } from '../../../../lib/common/errors.js';
 import type { EtcdOptions } from '../../../../lib/stores/etcd/index.js';
 import { connectEtcd } from '../../../../lib/stores/etcd/connect-etcd.js';
+import { hasValue } from '../../../../lib/stores/etcd/requests.js';
+import { PROTOCOL_VERSION } from '../../../../lib/stores/support/protocol-version.js';
 import { CertificateAuthority, type Certificate } from '../../../support/servers/certificates.js';
 import { eventually } from '../../../support/eventually.js';
 import {
@@ -18,6 +20,26 @@ import {
 import { onTestFinished } from '../../../support/on-test-finished.js';
 import { checkLocking, TTL_MS } from '../../fixtures/store-checks.js';
 import { EtcdLab } from '../etcd-lab.js';
+
+it('EtcdStore records its protocol version, accepts the next one, and refuses a later one', async () => {
+  const servers = await startEtcd(1);
+  onTestFinished(() => stopEtcd(servers));
+  const [server] = servers as [EtcdServer];
+  const start = async (): Promise<void> => (await connectEtcd({ endpoints: server.url, timeout: '10s' })).close();
+  const isRecorded = async (version: number): Promise<boolean> => {
+    const reply = await sendToEtcd(server, 'KV/Txn', { 1: [hasValue('locks/protocol', `${version}`)] });
+    return reply.number(2) === 1;
+  };
+  const record = (version: number): Promise<unknown> =>
+    sendToEtcd(server, 'KV/Put', { 1: 'locks/protocol', 2: `${version}` });
+  await start();
+  expect(await isRecorded(PROTOCOL_VERSION)).toBe(true);
+  await record(PROTOCOL_VERSION + 1);
+  await start();
+  expect(await isRecorded(PROTOCOL_VERSION + 1)).toBe(true);
+  await record(PROTOCOL_VERSION + 2);
+  await expect(start()).rejects.toThrow(LockOptionsError);
+});
 
 describe('EtcdStore with several servers', () => {
   let lab: EtcdLab;
