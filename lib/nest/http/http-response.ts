@@ -6,7 +6,6 @@ import { queueMicrotask } from '../../common/runtime.js';
 import type { LockManager } from '../../manager/lock-manager.js';
 import { AnsweredException, routeWasRefused } from '../errors/started-responses.js';
 import { markAsSkipped } from '../internals/event-streams.js';
-import { settleWhenCutOff } from '../internals/fastify-reply.js';
 import { sentStatusOf } from '../internals/sent-status.js';
 import { FIRST_ERROR_STATUS } from './handler-status.js';
 import { InterceptorChain, type WaitingLock } from './interceptor-chain.js';
@@ -48,9 +47,6 @@ export class HttpResponse {
   ) {
     this.isSentByHandler = parameters.isSentByHandler;
     this.outcome = new WorkOutcome(response, fastifyReply, parameters);
-    if (fastifyReply && parameters.isKnownToHandler) {
-      settleWhenCutOff(fastifyReply, (listener) => onResponseEnd(response, (isCutOff) => isCutOff && listener()));
-    }
   }
 
   /** Whether the body is still being sent after the handler has returned `result`. */

@@ -34,7 +34,9 @@ export function onResponseStart(response: ServerResponse, listener: () => void):
 export function onResponseEnd(response: ServerResponse, listener: (isCutOff: boolean) => void): () => void {
   const connection = connectionOf(response);
   const isSent = hasRealSocket(response) ? response.writableFinished : response.writableEnded;
-  if (isSent || response.destroyed || connection?.destroyed) {
+  // A response of HTTP/2 has no `destroyed`, but its stream has.
+  const { destroyed } = (response as { stream?: { destroyed?: boolean } }).stream ?? response;
+  if (isSent || destroyed || connection?.destroyed) {
     listener(!response.writableEnded);
     return REMOVE_NOTHING;
   }

@@ -4,6 +4,7 @@ import { observeHandlers } from '../calls/observe-handlers.js';
 import { runQueueJob } from '../calls/queue-jobs.js';
 import { toEventStreamError, toGraphQLError } from '../errors/application-filters.js';
 import { patchEventStreams } from '../internals/event-streams.js';
+import { endLockedWaitsForReplies } from '../internals/fastify-reply.js';
 import { mapResolverErrors } from '../internals/graphql-resolvers.js';
 import { HOOK_ORDER_CHECK } from '../internals/hook-order-check.js';
 import { HookPhases, type Phase } from '../internals/hook-phases.js';
@@ -36,6 +37,7 @@ export class LockHooksModule {
   constructor(
     @Inject(ModulesContainer) modules: ModulesContainer,
     @Inject(LazyModuleLoader) loader: LazyModuleLoader,
+    @Inject(HttpAdapterHost) http: HttpAdapterHost,
     @Inject(ReadyModules) readyModules: ReadyModules,
     @Inject(ApplicationShutdown) shutdown: ApplicationShutdown,
     @Inject(SchedulerObserver) scheduler: SchedulerObserver,
@@ -57,6 +59,7 @@ export class LockHooksModule {
           checkInternals(modules);
           mapResolverErrors(modules, toGraphQLError);
           patchEventStreams(toEventStreamError);
+          endLockedWaitsForReplies(http);
           observeHandlers(modules);
           shutdown.setStartingUp(true);
           shutdown.watchRequests();
