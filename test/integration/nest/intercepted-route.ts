@@ -6,7 +6,6 @@ import { request } from 'node:http';
 import type { Server, Socket } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { defer, from, lastValueFrom, Observable } from 'rxjs';
-import { withMethods } from '../../support/locks/manual-locks.js';
 import { deferred } from './deferred.js';
 import { answerOf, decorate, startRoutes } from './route-application.js';
 
@@ -48,7 +47,15 @@ export function gate() {
   return { pass, begun: begun.promise.then(letServerReact), end: (error?: Error) => ended.resolve(error) };
 }
 
-/** Starts a route with the key `order`. Its store needs some turns for a release, as one behind a network does. */
+/** Needs some turns for a release, as a store behind a network does. */
+class SlowlyReleasingStore extends MemoryStore {
+  override async release(...args: Parameters<MemoryStore['release']>): ReturnType<MemoryStore['release']> {
+    for (let turn = 0; turn < 8; turn++) await nextTurn();
+    return super.release(...args);
+  }
+}
+
+/** Starts a route with the key `order`. */
 export async function startIntercepted(route: InterceptedRoute) {
   const { platform = 'Express', form = 'async', options = {}, interceptors, work, configure } = route;
   const seen = { runs: 0, grants: 0 };
@@ -71,18 +78,12 @@ export async function startIntercepted(route: InterceptedRoute) {
     WithLock('order', options),
     Reflect.metadata('design:returntype', form === 'Observable' ? Observable : Promise),
   ]);
-  const memory = new MemoryStore();
-  const store = withMethods(memory, {
-    async release(...args) {
-      for (let turn = 0; turn < 8; turn++) await nextTurn();
-      return memory.release(...args);
-    },
-  });
+  const store = new SlowlyReleasingStore();
   const adapter = platform === 'Fastify' ? new FastifyAdapter() : new ExpressAdapter();
   const application = await startRoutes(Orders, {}, configure, { store, adapter });
   const { app, url, locks } = application;
   locks.on('granted', () => void seen.grants++);
-  const otherInstance = new LockManager(memory);
+  const otherInstance = new LockManager(store);
 
   /** Sends a request. Returns a function that disconnects, and resolves when the server has noticed that. */
   const connect = (): (() => Promise<void>) => {

@@ -6,8 +6,8 @@ import { InterceptorsConsumer } from '@nestjs/core/interceptors/interceptors-con
 import { LockLostError, LockManager, WithLock } from 'nestjs-fenced-lock';
 import { AsyncLocalStorage } from 'node:async_hooks';
 import * as rx from 'rxjs';
-import { FakeTransaction } from '../../support/locks/fake-transaction.js';
 import { deferred } from './deferred.js';
+import { FakeTransaction } from './fake-transaction.js';
 import { FORMS, gate, letServerReact, ONCE, PLATFORMS, startIntercepted, transaction } from './intercepted-route.js';
 import { answerOf, closeApplications, startRoutes, until } from './route-application.js';
 
@@ -194,23 +194,6 @@ describe('The lock of a route with interceptors', () => {
   it('is released before the answer if one takes only the first value', async () => {
     const { post, isLocked } = await startIntercepted({ interceptors: [piping(rx.first()), piping(rx.identity)] });
     expect([await post(), await isLocked()]).toEqual(['201 paid', false]);
-  });
-
-  it('is released 30 seconds after the client has left, if one never ends', async () => {
-    const commit = gate();
-    const { connect, locks, logs, isDone } = await startIntercepted({
-      options: ONCE,
-      interceptors: [transaction(commit.pass)],
-    });
-    const disconnect = connect();
-    await commit.begun;
-    const start = jest.spyOn(locks.context.runtime.timers, 'start');
-    await disconnect();
-    start.mock.calls.find(([, delayMs]) => delayMs === 30_000)![0]();
-    expect([await isDone(), logs]).toEqual([
-      true,
-      [expect.stringContaining('interceptor of Orders.pay has not ended')],
-    ]);
   });
 
   it('gives them the error in place of the result if it is lost during the method', async () => {

@@ -20,9 +20,9 @@ import {
   MemoryStore,
   WithLock,
 } from 'nestjs-fenced-lock';
-import { eventually } from '../../support/eventually.js';
 import { deferred, type Deferred } from './deferred.js';
 import { freePort } from './free-port.js';
+import { until } from './route-application.js';
 
 let handled: Deferred<unknown[]>;
 
@@ -218,9 +218,10 @@ describe('A microservice', () => {
       const counts = { waiting: 0, granted: 0 };
       for (const event of ['waiting', 'granted'] as const) locks.on(event, () => void counts[event]++);
       for (let count = 0; count < 6; count++) client.emit(pattern, {});
-      await eventually(() => expect(counts).toEqual({ waiting: 6, granted: 0 }));
+      await until(() => counts.waiting >= 6);
+      expect(counts).toEqual({ waiting: 6, granted: 0 });
       await lock.release();
-      await eventually(() => expect(counts.granted).toBe(6));
+      await until(() => counts.granted === 6);
       await client.close();
       await app.close();
     },

@@ -1,8 +1,8 @@
-import { describe, expect, it } from '@jest/globals';
-import { getQueueToken, Processor, WorkerHost } from '@nestjs/bullmq';
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
+import { BullModule, getQueueToken, Processor, WorkerHost } from '@nestjs/bullmq';
 import type { Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
-import type { Job, Queue } from 'bullmq';
+import { QueueEvents, type Job, type Queue } from 'bullmq';
 import {
   DistributedLockModule,
   LockManager,
@@ -11,13 +11,32 @@ import {
   type DistributedLockModuleOptions,
   type WithLockDecoratorOptions,
 } from 'nestjs-fenced-lock';
-import { withLocks } from 'nestjs-fenced-lock/testing';
-import { eventually } from '../../support/eventually.js';
-import { manualLocks, watch } from '../../support/locks/manual-locks.js';
-import { cleanup } from '../docs/cleanup.js';
-import { startQueue } from '../docs/queue.js';
+import { randomUUID } from 'node:crypto';
+import { testRedis, type TestRedis } from './redis.js';
+import { until } from './route-application.js';
 
-const afterwards = cleanup();
+let redis: TestRedis;
+const closers: (() => Promise<unknown>)[] = [];
+
+beforeAll(async () => {
+  redis = await testRedis();
+});
+
+afterEach(async () => {
+  for (const close of closers.splice(0).reverse()) await close();
+});
+
+afterAll(() => redis.stop());
+
+/** Each queue has its own prefix, because some tests leave their job in it. */
+async function startQueue(name: string) {
+  const { hostname: host, port } = new URL(redis.url);
+  const options = { connection: { host, port: Number(port) }, prefix: randomUUID() };
+  const events = new QueueEvents(name, options);
+  closers.push(() => events.close());
+  await events.waitUntilReady();
+  return { events, imports: [BullModule.forRoot(options), BullModule.registerQueue({ name })] };
+}
 
 /** @param outer undefined for a processor without a lock */
 function createProcessor(outer?: WithLockDecoratorOptions, inner: WithLockDecoratorOptions = {}, worker = {}) {
@@ -45,20 +64,20 @@ async function start(
   key: string,
   options: Pick<DistributedLockModuleOptions, 'shutdownTimeout'> = {},
 ) {
-  const { events, imports } = await startQueue('exports', afterwards);
+  const { events, imports } = await startQueue('exports');
   const store = new MemoryStore();
   const lock = await new LockManager(store).acquire(key);
-  afterwards(() => lock.release());
+  closers.push(() => lock.release());
   const locks = DistributedLockModule.forRoot({ store, ...options });
   const app = await Test.createTestingModule({ imports: [...imports, locks], providers: [processor] }).compile();
   app.useLogger(false);
-  afterwards(() => app.close());
+  closers.push(() => app.close());
   await app.init();
   const seen: string[] = [];
   app.get(LockManager).on('waiting', () => void seen.push('waiting'));
   for (const name of ['delayed', 'failed'] as const) events.on(name, () => void seen.push(name));
   const job = await app.get<Queue>(getQueueToken('exports')).add('export', {});
-  await eventually(() => expect(seen).not.toEqual([]));
+  await until(() => seen.length > 0);
   const finish = async (): Promise<void> => {
     await lock.release();
     await job.waitUntilFinished(events);
@@ -74,7 +93,7 @@ describe('A job of BullMQ whose own key is busy', () => {
   ] as const)('with %j and the worker options %j is %s, and then completed', async (outer, worker, first) => {
     const { Exports, steps } = createProcessor(outer, {}, worker);
     const { seen, finish } = await start(Exports, 'outer');
-    if ('wait' in outer) await eventually(() => expect(seen).toContain('delayed'));
+    if ('wait' in outer) await until(() => seen.includes('delayed'));
     await finish();
     expect([seen[0], steps]).toEqual([first, ['charged', 'written']]);
   });
@@ -96,17 +115,6 @@ describe('A job of BullMQ whose own key is busy', () => {
     await finish();
     expect([seen, steps]).toEqual([['waiting'], ['logged', 'charged', 'written']]);
   });
-
-  it.each([{}, { onBusy: 'postpone' }] as const)('waits before BullMQ 5, with %j', async (outer) => {
-    const { Exports, steps } = createProcessor(outer);
-    const { locks, runtime } = manualLocks();
-    const lock = await locks.acquire('outer');
-    const processed = watch(withLocks(new Exports(), locks).process({ token: 'worker:1' } as Job));
-    await runtime.advance(300_000);
-    await lock.release();
-    await runtime.advance(5000);
-    expect([processed.outcome, steps]).toEqual([{ value: undefined }, ['charged', 'written']]);
-  });
 });
 
 describe('A job of BullMQ that calls a method whose key is busy', () => {
@@ -119,7 +127,8 @@ describe('A job of BullMQ that calls a method whose key is busy', () => {
 
   it('waits for only one ttl under the lock of its processor', async () => {
     const { seen } = await start(createProcessor({}, { ttl: '200ms' }).Exports, 'inner');
-    await eventually(() => expect(seen).toEqual(['waiting', 'failed']));
+    await until(() => seen.length > 1);
+    expect(seen).toEqual(['waiting', 'failed']);
   });
 
   it.each([{}, { slots: 1 }])("is postponed with `onBusy: 'postpone'`, and starts again: %j", async (inner) => {
@@ -133,6 +142,7 @@ describe('A job of BullMQ that calls a method whose key is busy', () => {
     const { Exports } = createProcessor({ onBusy: 'postpone' }, { wait: '1h' });
     const { app, seen } = await start(Exports, 'inner', { shutdownTimeout: '100ms' });
     await app.close();
-    await eventually(() => expect(seen).toEqual(['waiting', 'delayed']));
+    await until(() => seen.length > 1);
+    expect(seen).toEqual(['waiting', 'delayed']);
   });
 });

@@ -6,7 +6,7 @@ import { Test } from '@nestjs/testing';
 import { DistributedLockModule, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
 import { withLocks } from 'nestjs-fenced-lock/testing';
 import { createProviderSearch } from '../../../lib/fencing/observed-transactions.js';
-import { FakeTransaction } from '../../support/locks/fake-transaction.js';
+import { FakeTransaction } from '../../integration/nest/fake-transaction.js';
 import { manualLocks } from '../../support/locks/manual-locks.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 

@@ -120,3 +120,29 @@ describe("A job with `onBusy: 'postpone'`", () => {
     expect(moveToDelayed).toHaveBeenCalledTimes(delays);
   });
 });
+
+describe('A job of BullMQ whose own key is busy', () => {
+  it.each([{}, { onBusy: 'postpone' }] as const)('waits before BullMQ 5, with %j', async (outer) => {
+    const steps: string[] = [];
+    @Processor('exports')
+    class Exports extends WorkerHost {
+      @WithLock('outer', outer)
+      async process(_job: unknown): Promise<void> {
+        steps.push('charged');
+        await this.write();
+      }
+
+      @WithLock('inner')
+      async write(): Promise<void> {
+        steps.push('written');
+      }
+    }
+    const { locks, runtime } = manualLocks();
+    const lock = await locks.acquire('outer');
+    const processed = watch(withLocks(new Exports(), locks).process({ token: 'worker:1' }));
+    await runtime.advance(300_000);
+    await lock.release();
+    await runtime.advance(5000);
+    expect([processed.outcome, steps]).toEqual([{ value: undefined }, ['charged', 'written']]);
+  });
+});

@@ -15,7 +15,7 @@ import {
 import { FaultyStore, LockingTestingModule, ManualRuntime, withLocks } from 'nestjs-fenced-lock/testing';
 import { map, type Observable } from 'rxjs';
 import { eventually } from '../../support/eventually.js';
-import { FakeTransaction } from '../../support/locks/fake-transaction.js';
+import { FakeTransaction } from '../../integration/nest/fake-transaction.js';
 import { watch } from '../../support/locks/manual-locks.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 

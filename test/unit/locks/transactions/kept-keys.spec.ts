@@ -13,7 +13,7 @@ import {
   type WithLockOptions,
 } from 'nestjs-fenced-lock';
 import { mockFences, withLocks } from 'nestjs-fenced-lock/testing';
-import { FakeTransaction } from '../../../support/locks/fake-transaction.js';
+import { FakeTransaction } from '../../../integration/nest/fake-transaction.js';
 import { DUE, jobClass, MONTHLY, passUntil, setUpApplications, UTC } from '../../../support/locks/job-application.js';
 import { manualLocks, steal, watch } from '../../../support/locks/manual-locks.js';
 
