@@ -4,11 +4,14 @@ import type { ArgumentsHost, ExceptionFilter, NestInterceptor, Type } from '@nes
 import { ExpressAdapter } from '@nestjs/platform-express';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { LockBusyError, LockLostError, WithLock, type Lock, type LockManager } from 'nestjs-fenced-lock';
+import { readFileSync } from 'node:fs';
 import type { ServerResponse } from 'node:http';
 import { catchError, finalize, throwError } from 'rxjs';
 import { deferred } from './deferred.js';
 import { letServerReact, PLATFORMS } from './intercepted-route.js';
 import { answerOf, closeApplications, startRoutes } from './route-application.js';
+
+const IS_NEST_10 = /"version": "10\./.test(readFileSync('node_modules/@nestjs/core/package.json', 'utf8'));
 
 const holders: Lock[] = [];
 
@@ -153,16 +156,31 @@ describe.each(PLATFORMS)('On %s', (platform) => {
     await expect(post('stream')).rejects.toThrow();
   });
 
-  it.each<[string, Type[], (error: unknown) => unknown]>([
+  describe.each<[string, Type[], (error: unknown) => unknown]>([
     ['its error', [], (error) => error],
     ['its error', [HttpException], (error) => error],
     ['its error', [LockBusyError], (error) => error],
     ['a promise of its error', [], (error) => Promise.resolve(error)],
     ['an Observable', [], (error) => throwError(() => error)],
-  ])('a filter that returns %s (for %p) leaves the 409 to Nest', async (_, catches, filter) => {
-    const { url, logs } = await start({ catches, filter });
-    const response = await fetch(`${url}/busy`, { method: 'POST' });
-    expect([response.status, response.headers.get('retry-after'), logs]).toEqual([409, '1', []]);
-    expect(await response.text()).not.toContain('order');
+  ])('a filter that returns %s (for %p)', (_, catches, filter) => {
+    // Nest 10 ignores the result of a filter for any error, so the request stays open until the filter answers.
+    if (IS_NEST_10) {
+      it('must answer itself', async () => {
+        const answerLater: Setup['filter'] = (error, response) => {
+          void letServerReact().then(() => answerAgain(error, response));
+          return filter(error);
+        };
+        const { post, logs } = await start({ catches, filter: answerLater });
+        expect([await post('busy'), logs]).toEqual(['429', []]);
+      });
+      return;
+    }
+
+    it('leaves the 409 to Nest', async () => {
+      const { url, logs } = await start({ catches, filter });
+      const response = await fetch(`${url}/busy`, { method: 'POST' });
+      expect([response.status, response.headers.get('retry-after'), logs]).toEqual([409, '1', []]);
+      expect(await response.text()).not.toContain('order');
+    });
   });
 });
