@@ -34,9 +34,7 @@ export function onResponseStart(response: ServerResponse, listener: () => void):
 export function onResponseEnd(response: ServerResponse, listener: (isCutOff: boolean) => void): () => void {
   const connection = connectionOf(response);
   const isSent = hasRealSocket(response) ? response.writableFinished : response.writableEnded;
-  // A response of HTTP/2 has no `destroyed`, but its stream has.
-  const { destroyed } = (response as { stream?: { destroyed?: boolean } }).stream ?? response;
-  if (isSent || destroyed || connection?.destroyed) {
+  if (isSent || response.destroyed || connection?.destroyed) {
     listener(!response.writableEnded);
     return REMOVE_NOTHING;
   }

@@ -3,8 +3,8 @@ import { HttpAdapterHost, LazyModuleLoader, ModulesContainer } from '@nestjs/cor
 import { observeHandlers } from '../calls/observe-handlers.js';
 import { runQueueJob } from '../calls/queue-jobs.js';
 import { toEventStreamError, toGraphQLError } from '../errors/application-filters.js';
+import { endLockedWaitsForReplies } from '../http/awaited-replies.js';
 import { patchEventStreams } from '../internals/event-streams.js';
-import { endLockedWaitsForReplies } from '../internals/fastify-reply.js';
 import { mapResolverErrors } from '../internals/graphql-resolvers.js';
 import { HOOK_ORDER_CHECK } from '../internals/hook-order-check.js';
 import { HookPhases, type Phase } from '../internals/hook-phases.js';

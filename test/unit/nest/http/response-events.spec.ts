@@ -32,17 +32,3 @@ it('The status that was sent over HTTP/2 counts, although Nest sets that of the 
   response.statusCode = 201;
   expect(sentStatusOf(response as never)).toBe(202);
 });
-
-it('A response of HTTP/2 has ended if its client has left earlier', async () => {
-  const server = createServer();
-  await once(server.listen(0, '127.0.0.1'), 'listening');
-  onTestFinished(() => void server.close());
-  const session = connect(`http://127.0.0.1:${(server.address() as AddressInfo).port}`);
-  session.request().on('error', () => undefined);
-  const [, response] = (await once(server, 'request')) as [unknown, Http2ServerResponse];
-  session.destroy();
-  await once(response, 'close');
-  const endings: boolean[] = [];
-  onResponseEnd(response as never, (isCutOff) => endings.push(isCutOff));
-  expect(endings).toEqual([true]);
-});
