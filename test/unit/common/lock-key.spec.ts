@@ -12,6 +12,10 @@ describe('toKeys', () => {
     expect(toKeys(given)).toEqual(['B', 'a', 'b']);
   });
 
+  it('gives an ObjectId one spelling, also if text follows it', () => {
+    expect(toKeys('Order:507F1F77BCF86CD799439011:Items')).toEqual(['Order:507f1f77bcf86cd799439011:Items']);
+  });
+
   it('sorts the same way in every process, whatever its locale', () => {
     expect(toKeys(['ä', 'z', 'a', 'Z', '10', '9'])).toEqual(['10', '9', 'Z', 'a', 'z', 'ä']);
   });

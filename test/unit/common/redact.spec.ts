@@ -156,6 +156,11 @@ describe.each([stackOf, summaryOf])('An error of the application in %p', (show) 
   });
 });
 
+it.each(['password:tulip', 'secret:   tulip', 'apikey=tulip', 'api-key=tulip', '{"token":   "tulip"}'])(
+  'A summary loses the secret in %s',
+  (text) => expect(summaryOf(new Error(`Refused ${text}`))).not.toContain('tulip'),
+);
+
 it('The summary of a lock error keeps a key that looks like a label', () => {
   expect(summaryOf(new LockBusyError('password:42', undefined, 0))).toContain('"password:42"');
 });

@@ -108,6 +108,12 @@ describe('What is stored under a former spelling', () => {
     expect(results.map(Boolean)).toEqual([true, true, false, false]);
   });
 
+  it('does not let a%3Ab skip a:b beside a key without an escape', async () => {
+    const pay = setUp().methodWith(['account', 'order:{0}'], ONCE);
+    const results = [await pay('a%3Ab'), await pay('a:b')];
+    expect(results.map(Boolean)).toEqual([true, true]);
+  });
+
   it('skips no work whose name is now spelled so', async () => {
     const { memory, methodWith } = setUp();
     await markAsBefore(memory, 'order:a%3Ab', 'pay');

@@ -69,6 +69,16 @@ describe('LockManager with the option once', () => {
     expect(await locks.withLock('migrate', ONCE, () => 'result')).toBe('result');
   });
 
+  it.each([0, 1, 2])('rejects complete() if the key is taken after %i of its marks', async (written) => {
+    const { locks, memory } = manualLocks();
+    const markDone = memory.markDone.bind(memory);
+    let requests = 0;
+    memory.markDone = async (...args) => requests++ < written && markDone(...args);
+    // A key with an escape has three marks.
+    const lock = await locks.acquire('a%3Ab', ONCE);
+    await expect(lock.complete()).rejects.toThrow(LockLostError);
+  });
+
   it('does not run the work for callers that waited for it', async () => {
     const { locks } = manualLocks();
     let finish!: () => void;

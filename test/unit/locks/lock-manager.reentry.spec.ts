@@ -2,6 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { LockReentryError } from '../../../lib/common/errors.js';
+import { handlesInContext } from '../../../lib/locks/holding/acquired-handles.js';
 import { manualLocks, watch } from '../../support/locks/manual-locks.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 
@@ -129,6 +130,28 @@ describe('Re-entry', () => {
       await expect(locks.acquire(['b', 'c'], SHARE)).rejects.toMatchObject({ code: 'LOCK_REENTRY', key: 'b' });
       await expect(locks.acquire(['b', 'c'])).rejects.toBeInstanceOf(LockReentryError);
       expect(store.calls.acquire).toBe(2);
+    });
+  });
+
+  it('lets calls take turns that have only some keys in common', async () => {
+    const { locks, runtime } = manualLocks();
+    const steps: string[] = [];
+    const work = async (): Promise<void> => {
+      steps.push('begin');
+      await new Promise<void>((end) => runtime.timers.start(end, 100));
+      steps.push('end');
+    };
+    const reenter = (keys: string[]) => locks.withLock(keys, { reentrant: true }, work);
+    const outer = locks.withLock(['a', 'b', 'c'], () => Promise.all([reenter(['a', 'b']), reenter(['b', 'c'])]));
+    await Promise.all([outer, runtime.advance(1000)]);
+    expect(steps).toEqual(['begin', 'end', 'begin', 'end']);
+  });
+
+  it('does not keep the released handles of a loop in memory', async () => {
+    const { locks } = manualLocks();
+    await locks.withLock('a', async () => {
+      for (let round = 0; round < 5; round++) await (await locks.acquire('a', { reentrant: true })).release();
+      expect(handlesInContext().length).toBeLessThan(2);
     });
   });
 

@@ -1,0 +1,220 @@
+import { describe, expect, it, jest } from '@jest/globals';
+import {
+  LockBusyError,
+  LockManager,
+  LockOptionsError,
+  LockUnavailableError,
+  WithLock,
+  type Lock,
+  type WithLockDecoratorOptions,
+  type WithLockOptions,
+} from 'nestjs-fenced-lock';
+import { withLocks } from 'nestjs-fenced-lock/testing';
+import type { HeldLock } from '../../../../lib/locks/holding/held-lock.js';
+import { findScope } from '../../../../lib/locks/holding/lock-scope.js';
+import { KeptKeys, type KeepingContext } from '../../../../lib/locks/transactions/kept-keys.js';
+import { TransactionWatch } from '../../../../lib/locks/transactions/transaction-watch.js';
+import { FakeTransaction } from '../../../support/locks/fake-transaction.js';
+import { manualLocks, steal, watch } from '../../../support/locks/manual-locks.js';
+
+const ran = (): string => 'ran';
+const once = (name: string): WithLockOptions => ({ once: name, rememberFor: '1d' });
+
+function start() {
+  const world = manualLocks();
+  /** Calls a locked method that gets these transactions as its arguments. */
+  function call(
+    transactions: FakeTransaction[],
+    keys: string | string[],
+    options: WithLockDecoratorOptions = {},
+    work: (lock: Lock) => unknown = ran,
+  ): Promise<unknown> {
+    class Wallets {
+      @WithLock(() => keys, options)
+      async add(..._transactions: unknown[]): Promise<unknown> {
+        return work(LockManager.current()!);
+      }
+    }
+    return withLocks(new Wallets(), world.locks).add(...transactions);
+  }
+  const sleep = (ms: number) => new Promise<void>((end) => world.runtime.timers.start(end, ms));
+  return { ...world, call, sleep, tx: new FakeTransaction(), other: new FakeTransaction() };
+}
+
+describe('Work with `once` in a transaction', () => {
+  // A single letter is a piece of work.
+  it.each([
+    ['a; SAVEPOINT s; b; ROLLBACK TO SAVEPOINT s; c', 'ac'],
+    ['a; SAVEPOINT s; b; ROLLBACK TO SAVEPOINT s; c; ROLLBACK TO SAVEPOINT s', 'a'],
+    ['a; SAVEPOINT s; b; SAVEPOINT t; c; RELEASE SAVEPOINT t; ROLLBACK TO SAVEPOINT s', 'a'],
+    ['a; SAVEPOINT s; b; SAVEPOINT s; c; ROLLBACK TO SAVEPOINT s', 'ab'],
+    ['a; SAVEPOINT s; b; SAVEPOINT s; c; RELEASE SAVEPOINT s; ROLLBACK TO SAVEPOINT s', 'a'],
+    ['SAVEPOINT s; a; b; ROLLBACK TO SAVEPOINT s; c', 'c'],
+  ])('counts as done unless a savepoint has undone it: %s', async (steps, expected) => {
+    const { call, locks, tx } = start();
+    for (const step of steps.split('; ')) await (step.length === 1 ? call([tx], 'key', once(step)) : tx.query(step));
+    await tx.commit();
+    let done = '';
+    for (const name of 'abc') if (await locks.isDone('key', name)) done += name;
+    expect(done).toBe(expected);
+  });
+
+  it('runs once more after a savepoint has undone it', async () => {
+    const { call, tx } = start();
+    await tx.query('SAVEPOINT s');
+    await call([tx], 'a', once('pay'));
+    await tx.query('ROLLBACK TO SAVEPOINT s');
+    expect([await call([tx], 'a', once('pay')), await call([tx], 'a', once('pay'))]).toEqual(['ran', undefined]);
+  });
+
+  it('runs once for each set of keys', async () => {
+    const { call, tx } = start();
+    const results: unknown[] = [];
+    for (const keys of ['ab', 'ac', 'ab']) results.push(await call([tx], keys.split(''), once('move')));
+    expect(results).toEqual(['ran', 'ran', undefined]);
+  });
+
+  it('is not repeated by a call that also has another transaction', async () => {
+    const { call, other, tx } = start();
+    await call([tx], 'a', once('pay'));
+    expect(await call([other, tx], 'a', once('pay'))).toBeUndefined();
+    expect(await call([other, tx], 'a', once('ship'))).toBe('ran');
+  });
+
+  it.each([
+    ['UPDATE wallets SET balance = 0', false],
+    ['SELECT balance FROM wallets', true],
+  ])('survives a rollback only if it has committed elsewhere, and not written here: %s', async (sql, isDone) => {
+    const { call, locks, tx } = start();
+    await call([tx], 'a', once('pay'), async () => {
+      await tx.query(sql);
+      // The hooks of a database library report a commit in this way.
+      findScope(() => true)!.hasCommitted = true;
+    });
+    await tx.rollBack();
+    expect(await locks.isDone('a', 'pay')).toBe(isDone);
+  });
+
+  it.each([true, false])('follows a transaction that only its claim shows (commit: %s)', async (commits) => {
+    const { call, locks, tx } = start();
+    for (const [key, around] of Object.entries({ a: [], b: [tx] })) {
+      const claimed = new TransactionWatch();
+      await call(around, key, once('pay'), () => (findScope(() => true)!.claim = { watch: claimed }));
+      await claimed.end(commits);
+      expect(await locks.isDone(key, 'pay')).toBe(commits);
+    }
+  });
+
+  it('counts as done if that transaction was rolled back before the work began', async () => {
+    const { call, locks, runtime, tx } = start();
+    const holder = await locks.acquire('a');
+    const waiting = watch(call([tx], 'a', { ...once('pay'), wait: '1m' }));
+    await runtime.advance(1000);
+    await tx.rollBack();
+    await holder.release();
+    await runtime.advance(1000);
+    expect([waiting.outcome, await locks.isDone('a', 'pay')]).toEqual([{ value: 'ran' }, true]);
+  });
+
+  it('counts as done if the store fails once after the commit', async () => {
+    const { call, locks, runtime, store, tx } = start();
+    await call([tx], 'a');
+    await call([tx], 'a', once('pay'));
+    store.fail('markDone', 'reject', 1);
+    await Promise.all([tx.commit(), runtime.advance(5000)]);
+    expect(await locks.isDone('a', 'pay')).toBe(true);
+  });
+});
+
+describe('A call that uses the keys of its transaction', () => {
+  it('can run for longer than its ttl, and keeps them if the transaction ends first', async () => {
+    const { call, locks, runtime, sleep, tx } = start();
+    await call([tx], 'a');
+    const second = watch(call([tx], 'a', {}, () => sleep(120_000).then(ran)));
+    await runtime.advance(60_000);
+    await tx.commit();
+    expect(await locks.isLocked('a')).toBe(true);
+    await runtime.advance(61_000);
+    expect([second.outcome, await locks.isLocked('a')]).toEqual([{ value: 'ran' }, false]);
+  });
+
+  it('gets a higher token than the earlier holders of all of them', async () => {
+    const { call, locks, tx } = start();
+    await call([tx], 'a');
+    let earlier = 0;
+    for (let calls = 0; calls < 3; calls++) await locks.withLock('b', (lock) => (earlier = lock.fencingToken));
+    expect(await call([tx], ['a', 'b'], {}, (lock) => lock.fencingToken)).toBeGreaterThan(earlier);
+  });
+
+  it('does not begin under a key that is found to be taken when its token is raised', async () => {
+    const { call, memory, tx } = start();
+    await call([tx], 'a');
+    for (let calls = 0; calls < 3; calls++) await call([], 'b');
+    await steal(memory, 'a');
+    await memory.acquire('a', 'another instance', 60_000);
+    const work = jest.fn();
+    await expect(call([tx], ['a', 'b'], {}, work)).rejects.toThrow(LockBusyError);
+    expect(work).not.toHaveBeenCalled();
+  });
+
+  it('does not begin with a token that the store has not confirmed for all of them', async () => {
+    const { call, store, tx } = start();
+    for (let calls = 0; calls < 3; calls++) await call([], 'b');
+    for (const key of ['a', 'b']) await call([tx], key);
+    store.fail('raiseFence', 'reject');
+    await expect(call([tx], ['a', 'b'])).rejects.toThrow(LockUnavailableError);
+  });
+
+  it('asks the store again for a key that was lost', async () => {
+    const { call, memory, runtime, tx } = start();
+    await call([tx], 'a');
+    await steal(memory, 'a');
+    await runtime.advance(30_000);
+    expect(await call([tx], 'a')).toBe('ran');
+    expect(await memory.inspect('a')).toMatchObject({ locked: true });
+  });
+
+  it('respects the `minHold` of each of them', async () => {
+    const { call, tx } = start();
+    await call([tx], 'a');
+    await call([tx], 'b', { minHold: '1m' });
+    await expect(call([tx], ['a', 'b'])).rejects.toMatchObject({ key: 'b', retryAfterMs: 60_000 });
+  });
+
+  it('cannot transfer them', async () => {
+    const { call, tx } = start();
+    await call([tx], 'a');
+    await expect(call([tx], 'a', {}, (lock) => lock.transfer({ within: '1m' }))).rejects.toThrow(LockOptionsError);
+  });
+});
+
+describe('The end of a transaction', () => {
+  it('leaves a key to another transaction of the same call', async () => {
+    const { call, locks, other, tx } = start();
+    await call([tx, other], 'a', {}, () => tx.commit());
+    expect(await locks.isLocked('a')).toBe(true);
+    await other.commit();
+    expect(await locks.isLocked('a')).toBe(false);
+  });
+
+  it('leaves nothing that a shutdown waits for', async () => {
+    const { call, locks, runtime, tx } = start();
+    await call([tx], 'a');
+    await call([tx], ['a', 'b']);
+    await tx.commit();
+    const closed = watch(locks.shutdown());
+    await runtime.advance(100);
+    expect(closed.outcome).not.toBe('pending');
+  });
+
+  it('leaves none of its keys in memory', async () => {
+    const { locks, runtime } = start();
+    const [transaction, releasing] = [new TransactionWatch(), new Map()];
+    const kept = new KeptKeys(transaction, { runtime, releasing } as unknown as KeepingContext);
+    await locks.withLock('a', (lock) => kept.keep(lock as HeldLock));
+    const ended = transaction.end(true);
+    expect([...releasing.keys()]).toEqual(['a']);
+    await ended;
+    expect(releasing.size).toBe(0);
+  });
+});
