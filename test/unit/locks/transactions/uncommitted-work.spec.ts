@@ -14,7 +14,7 @@ import type { HeldLock } from '../../../../lib/locks/holding/held-lock.js';
 import { findScope } from '../../../../lib/locks/holding/lock-scope.js';
 import { KeptKeys, type KeepingContext } from '../../../../lib/locks/transactions/kept-keys.js';
 import { TransactionWatch } from '../../../../lib/locks/transactions/transaction-watch.js';
-import { FakeTransaction } from '../../../support/locks/fake-transaction.js';
+import { FakeTransaction } from '../../../integration/nest/fake-transaction.js';
 import { manualLocks, steal, watch } from '../../../support/locks/manual-locks.js';
 
 const ran = (): string => 'ran';
