@@ -1,5 +1,6 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { LockDoneError, LockLostError, LockOptionsError, LockUnavailableError } from '../../../lib/common/errors.js';
+import { withSettings } from '../../../lib/locks/lock.options.js';
 import { LockManager } from '../../../lib/manager/lock-manager.js';
 import { manualLocks, watch, withMethods } from '../../support/locks/manual-locks.js';
 import { eventually } from '../../support/eventually.js';
@@ -208,6 +209,24 @@ describe('The option once, together with', () => {
     memory.isDone = async (key, work) => (work === ONCE.once && plainReads++ === 0) || isDone(key, work);
     expect(await locks.withLock(['a', 'b'], ONCE, () => 'ran')).toBe('ran');
   });
+
+  it('several keys does not shorten the mark of other keys if an answer is lost', async () => {
+    const { locks, runtime, store } = manualLocks();
+    await locks.withLock('a', ONCE, () => undefined);
+    store.fail('markDone', 'lost', 1);
+    const call = locks.withLock(['a', 'b'], { ...ONCE, rememberFor: '1m' }, () => undefined);
+    await Promise.all([call, runtime.advance(120_000)]);
+    expect(await locks.isDone(['a'], 'users')).toBe(true);
+  });
+
+  it.each([{ usesFirstKeyOnly: true }, { once: 'renamed', aliases: ['users'] }])(
+    'several keys counts for a scheduled run that has only the first one: %j',
+    async (settings) => {
+      const { locks } = manualLocks();
+      await locks.withLock(['a', 'b'], ONCE, () => undefined);
+      expect(await locks.withLock('a', withSettings(ONCE, settings), () => 'ran')).toBeUndefined();
+    },
+  );
 
   it('several keys reads and writes the mark of earlier releases', async () => {
     const { locks, memory } = manualLocks();

@@ -1,4 +1,4 @@
-import { describe, expect, it } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { LockReentryError } from '../../../lib/common/errors.js';
@@ -120,6 +120,17 @@ describe('Re-entry', () => {
       expect(inner.signal.aborted).toBe(true);
     });
     await expect(working).rejects.toMatchObject({ code: 'LOCK_LOST' });
+  });
+
+  it('does not begin a call whose turn comes after the lock is lost', async () => {
+    const { runtime, locks } = manualLocks();
+    const work = jest.fn();
+    const slow = () => new Promise<void>((end) => runtime.timers.start(end, 5000));
+    const outer = locks.withLock('a', { ttl: '3s', autoRenew: false }, () =>
+      Promise.allSettled([locks.withLock('a', SHARE, slow), locks.withLock('a', SHARE, work)]),
+    );
+    await Promise.all([expect(outer).rejects.toMatchObject({ code: 'LOCK_LOST' }), runtime.advance(6000)]);
+    expect(work).not.toHaveBeenCalled();
   });
 
   it('is possible for a part of the held keys, but not for more keys', async () => {

@@ -1,7 +1,9 @@
-import { describe, expect, it } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
 import { LockBusyError } from '../../../../lib/common/errors.js';
 import { pause } from '../../../../lib/common/promises.js';
+import type { LockOptions } from '../../../../lib/locks/lock.options.js';
 import type { LockStore } from '../../../../lib/stores/lock-store.js';
+import type { TurnTakingStore } from '../../../../lib/stores/support/turn-taking.js';
 import { LockManager } from '../../../../lib/manager/lock-manager.js';
 import { manualLocks, watch, withMethods } from '../../../support/locks/manual-locks.js';
 
@@ -202,11 +204,102 @@ describe('Calls that give up one after the other, faster than the store answers'
     expect(await world.memory.inspect('a')).toMatchObject({ locked: false });
   });
 
+  it('do not hold up the next call if the last one gives up between its attempts', async () => {
+    const { locks, memory, runtime, store } = manualLocks();
+    await memory.acquire('a', 'other', 1000);
+    store.fail('acquire', 'hang', 1);
+    for (let calls = 0; calls < 2; calls++) {
+      const controller = new AbortController();
+      watch(locks.acquire('a', { wait: '1m', signal: controller.signal }));
+      await runtime.advance(0);
+      controller.abort();
+    }
+    const call = watch(locks.acquire('a', { wait: '1m' }));
+    await runtime.advance(2000);
+    expect(call.outcome).toMatchObject({ value: { held: true } });
+  });
+
   it('let a later call report the outage, instead of "busy"', async () => {
     const world = manualLocks();
     await giveUp(world, 2);
     const call = watch(world.locks.acquire('a', { wait: '100ms' }));
     await world.runtime.advance(30_000);
     expect(call.outcome).toMatchObject({ error: { code: 'LOCK_UNAVAILABLE' } });
+  });
+});
+
+describe('A call whose lock has expired before it could take it', () => {
+  /** Resolves while the release of that lock is unanswered. Another call waits behind this one. */
+  async function getExpiredLock({ locks, runtime, store }: ReturnType<typeof manualLocks>) {
+    const { acquirer } = locks.context;
+    const attempt = acquirer.attempt.bind(acquirer);
+    jest
+      .spyOn(acquirer, 'attempt')
+      .mockImplementationOnce((...args) => attempt(...args).finally(() => runtime.pause(40_000)));
+    store.fail('release', 'late', 1);
+    const controller = new AbortController();
+    const call = watch(locks.acquire('a', { wait: '5m', signal: controller.signal }));
+    const next = watch(locks.withLock('a', { wait: '5m' }, () => 'done'));
+    await runtime.advance(0);
+    return { call, controller, next };
+  }
+
+  it('asks again, and stays ahead of later calls', async () => {
+    const world = manualLocks();
+    const { call, next } = await getExpiredLock(world);
+    world.store.heal();
+    await world.runtime.advance(0);
+    expect([call.outcome, next.outcome]).toMatchObject([{ value: { held: true } }, 'pending']);
+  });
+
+  it.each([false, true])('leaves the key free if it gives up (an earlier attempt hangs: %s)', async (hangs) => {
+    const world = manualLocks();
+    const { locks, runtime, store } = world;
+    if (hangs) {
+      const earlier = new AbortController();
+      store.fail('acquire', 'hang', 1);
+      watch(locks.acquire('a', { wait: '5m', ttl: '1h', signal: earlier.signal }));
+      earlier.abort();
+    }
+    const { call, controller, next } = await getExpiredLock(world);
+    controller.abort('gone');
+    await runtime.advance(0);
+    store.heal('release');
+    await runtime.advance(1000);
+    expect([call.outcome, next.outcome]).toEqual([{ error: 'gone' }, { value: 'done' }]);
+    expect(await locks.isLocked('a')).toBe(false);
+  });
+});
+
+describe('A release in a store that lets processes take turns', () => {
+  /** Returns whether the attempt of the waiting call goes with the release. Other processes don't hear of that one. */
+  async function passesOn(keys: string[], options: LockOptions, isUnanswered = false): Promise<boolean> {
+    const { memory, runtime } = manualLocks();
+    const release = jest.fn<TurnTakingStore['release']>((key, owner) => memory.release(key, owner));
+    let attempts = 0;
+    const acquire: LockStore['acquire'] = (...args) =>
+      ++attempts > 1 && isUnanswered ? new Promise(() => undefined) : memory.acquire(...args);
+    const store = withMethods(memory, { takesTurns: true, combinesMarks: true, acquire, release });
+    const locks = new LockManager(store, {}, runtime);
+    const first = locks.acquire('a', { wait: '1m' });
+    watch(locks.acquire(keys, { ...options, wait: '1m' }));
+    await runtime.advance(0);
+    locks.context.waiters.wakeAll();
+    await runtime.advance(0);
+    release.mockClear();
+    await (await first).release();
+    return release.mock.calls[0]![3]?.acquireNext !== undefined;
+  }
+
+  it('passes the key to a call that waits only for it', async () => {
+    expect(await passesOn(['a'], {})).toBe(true);
+  });
+
+  it.each<[string, ...Parameters<typeof passesOn>]>([
+    ['has an unanswered attempt', ['a'], {}, true],
+    ['needs a further key', ['a', 'b'], {}, false],
+    ['may find its work done', ['a'], { once: 'import', rememberFor: '1d' }, false],
+  ])('frees it for all processes if the next call %s', async (_, ...call) => {
+    expect(await passesOn(...call)).toBe(false);
   });
 });

@@ -1,4 +1,4 @@
-import { expect, it } from '@jest/globals';
+import { expect, it, jest } from '@jest/globals';
 import { LockLostError } from '../../../../lib/common/errors.js';
 import type { HeldLock } from '../../../../lib/locks/holding/held-lock.js';
 import { InnerWork } from '../../../../lib/locks/holding/inner-work.js';
@@ -12,4 +12,19 @@ it('A shutdown stops the next step of a job, but not the work that continues aft
   expect(() => work.throwIfAskedToStop()).toThrow(LockLostError);
   work.end();
   expect(() => work.throwIfAskedToStop()).not.toThrow();
+});
+
+it('The `maxHold` of a job ends only the locks that its method still awaits', async () => {
+  const { locks, runtime } = manualLocks();
+  const lock = (await locks.acquire('job', { ttl: '3s', maxHold: '4s' })) as HeldLock;
+  const work = new InnerWork(lock, locks.context.transactions.context.borrowing);
+  const abort = jest.fn<(step: string) => void>();
+  const begin = (step: string) => work.beginStep({ abort: () => abort(step) });
+  begin('has ended')();
+  begin('hangs');
+  await runtime.advance(10_000);
+  work.end();
+  begin('was granted after the end of the method');
+  await runtime.advance(10_000);
+  expect(abort.mock.calls).toEqual([['hangs']]);
 });

@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockLostError } from '../../../../lib/common/errors.js';
 import { LockManager } from '../../../../lib/manager/lock-manager.js';
-import type { AcquireResult, QueueEntry } from '../../../../lib/stores/lock-store.js';
+import type { AcquireResult, LockStore, QueueEntry } from '../../../../lib/stores/lock-store.js';
 import type { MarkedGrant } from '../../../../lib/stores/support/marked-grant.js';
 import { manualLocks, steal, watch, withMethods } from '../../../support/locks/manual-locks.js';
 
@@ -9,7 +9,7 @@ const ONCE = { once: 'import', rememberFor: '1d' } as const;
 const ran = (): string => 'ran';
 
 /** Returns a manager whose store reads marks with the attempt, and writes them with the release. */
-function start() {
+function start(changes: Partial<LockStore> = {}) {
   const { memory, runtime } = manualLocks();
   const outage = { isActive: false };
   const grantOf = (key: string, owner: string): MarkedGrant => ({
@@ -34,7 +34,7 @@ function start() {
     const result = await memory.acquire(key, owner, ttlMs, entry);
     return result.acquired ? { ...result, marks: grantOf(key, owner) } : result;
   }
-  const store = withMethods(memory, { combinesMarks: true, acquire });
+  const store = withMethods(memory, { combinesMarks: true, acquire, ...changes });
   const locks = new LockManager(store, { log: { warn: () => undefined } }, runtime);
   const sleep = (ms: number) => new Promise<void>((end) => runtime.timers.start(end, ms));
   return { locks, memory, outage, runtime, sleep };
@@ -68,6 +68,29 @@ describe('A release that writes the marks of its work', () => {
     expect(call.outcome).toEqual({ error: expect.objectContaining({ name: 'LockLostError', reason: 'expired' }) });
   });
 
+  it('reports a loss that the store notices before it has them', async () => {
+    const listeners = new Set<() => void>();
+    const { locks, outage, runtime } = start({
+      onLoss(_key, _owner, onLost) {
+        listeners.add(onLost);
+        return () => void listeners.delete(onLost);
+      },
+    });
+    outage.isActive = true;
+    const call = watch(locks.withLock('a', ONCE, ran));
+    await runtime.advance(1000);
+    for (const onLost of listeners) onLost();
+    await runtime.advance(2000);
+    expect(call.outcome).toMatchObject({ error: { name: 'LockLostError', reason: 'disconnected' } });
+  });
+
+  it('reports a loss if the store never answers', async () => {
+    const { locks, runtime } = start({ release: () => new Promise(() => undefined) });
+    const call = watch(locks.withLock('a', ONCE, ran));
+    await runtime.advance(300_000);
+    expect(call.outcome).toMatchObject({ error: { name: 'LockLostError', reason: 'expired' } });
+  });
+
   it.each(['a', 'b'])('reports that the key %s was taken', async (key) => {
     const { locks, memory } = start();
     await expect(locks.withLock(['a', 'b'], ONCE, () => steal(memory, key))).rejects.toThrow(LockLostError);
@@ -82,6 +105,25 @@ describe('A release that writes the marks of its work', () => {
     expect([await locks.isLocked('a'), await locks.isLocked('b')]).toEqual([false, false]);
   });
 
+  it('frees keys that the call has got with different attempts', async () => {
+    const { locks, memory, runtime } = start();
+    await memory.acquire('b', 'another instance', 1000);
+    const call = watch(
+      locks.withLock(['a', 'b'], { ...ONCE, wait: '1m' }, async () => {
+        const [a, b] = await Promise.all([memory.inspect('a'), memory.inspect('b')]);
+        return a.owner !== b.owner;
+      }),
+    );
+    // Each key is taken when the other one becomes free, so the call reserves `a` while it waits for `b`.
+    await runtime.advance(500);
+    await memory.acquire('a', 'another instance', 1500);
+    await runtime.advance(1000);
+    await memory.acquire('b', 'another instance', 1000);
+    await runtime.advance(3000);
+    expect(call.outcome).toEqual({ value: true });
+    expect([await locks.isLocked('a'), await locks.isLocked('b')]).toEqual([false, false]);
+  });
+
   it('leaves the key to a re-entered call that still runs', async () => {
     const { locks } = start();
     const inner = await locks.withLock('a', ONCE, () => locks.acquire('a', { reentrant: true }));
@@ -92,7 +134,7 @@ describe('A release that writes the marks of its work', () => {
 });
 
 describe.each([
-  ['with the attempt and the release', start],
+  ['with the attempt and the release', () => start()],
   ['with requests of their own', () => manualLocks()],
 ])('Marks %s', (_name, setUp) => {
   it.each([

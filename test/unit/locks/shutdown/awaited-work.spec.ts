@@ -46,6 +46,16 @@ describe('A shutdown with work that the application waits for', () => {
     expect(lock.loss?.reason).toBe('shutdown');
   });
 
+  it('names the requests that have a lock, so that the application can wait for their answers', async () => {
+    const { locks } = manualLocks();
+    const { shutdown } = locks.context;
+    await locks.acquire('outside of a request');
+    const host = hostWith(awaiting('request'));
+    shutdown.attach(host);
+    await locks.acquire('export');
+    expect(shutdown.awaitedWork).toEqual([host.findAwaitedWork()]);
+  });
+
   it('does not spare the work of a request that has ended', async () => {
     const { runtime, locks } = manualLocks();
     locks.context.shutdown.attach(hostWith(awaiting('request', false)));

@@ -12,6 +12,7 @@ import {
 import { withLocks } from 'nestjs-fenced-lock/testing';
 import type { HeldLock } from '../../../../lib/locks/holding/held-lock.js';
 import { findScope } from '../../../../lib/locks/holding/lock-scope.js';
+import type { LockSettings } from '../../../../lib/locks/lock.options.js';
 import { KeptKeys, type KeepingContext } from '../../../../lib/locks/transactions/kept-keys.js';
 import { TransactionWatch } from '../../../../lib/locks/transactions/transaction-watch.js';
 import { FakeTransaction } from '../../../integration/nest/fake-transaction.js';
@@ -74,6 +75,15 @@ describe('Work with `once` in a transaction', () => {
     expect(results).toEqual(['ran', 'ran', undefined]);
   });
 
+  it('is found under any of its names, and by its first key if the others do not count', async () => {
+    const { locks } = start();
+    const kept = locks.context.transactions.keptBy(new TransactionWatch());
+    const named = (settings: Partial<LockSettings>): LockSettings => ({ ...locks.context.defaults, ...settings });
+    kept.markAfterCommit((await locks.acquire(['a', 'b'])) as HeldLock, named({ once: 'pay' }));
+    expect(kept.hasDone(['a', 'b'], named({ once: 'renamed', aliases: ['pay'] }))).toBe(true);
+    expect(kept.hasDone(['a'], named({ once: 'pay', usesFirstKeyOnly: true }))).toBe(true);
+  });
+
   it('is not repeated by a call that also has another transaction', async () => {
     const { call, other, tx } = start();
     await call([tx], 'a', once('pay'));
@@ -103,6 +113,17 @@ describe('Work with `once` in a transaction', () => {
       await claimed.end(commits);
       expect(await locks.isDone(key, 'pay')).toBe(commits);
     }
+  });
+
+  it('survives the rollback of its caller if the transaction of its claim has committed', async () => {
+    const { call, locks, tx } = start();
+    await call([tx], 'a', once('pay'), async () => {
+      const claimed = new TransactionWatch();
+      findScope(() => true)!.claim = { watch: claimed };
+      await claimed.end(true);
+    });
+    await tx.rollBack();
+    expect(await locks.isDone('a', 'pay')).toBe(true);
   });
 
   it('counts as done if that transaction was rolled back before the work began', async () => {
@@ -195,6 +216,27 @@ describe('The end of a transaction', () => {
     expect(await locks.isLocked('a')).toBe(true);
     await other.commit();
     expect(await locks.isLocked('a')).toBe(false);
+  });
+
+  it('is settled only when its keys are free', async () => {
+    const { locks, runtime, store } = start();
+    const transaction = new TransactionWatch();
+    await locks.withLock('a', (lock) => locks.context.transactions.keptBy(transaction).keep(lock as HeldLock));
+    store.fail('release', 'hang');
+    void transaction.end(true);
+    const settled = watch(Promise.resolve(transaction.settled));
+    await runtime.advance(100);
+    expect(settled.outcome).toBe('pending');
+    store.heal();
+    await runtime.advance(0);
+    expect([settled.outcome, await locks.isLocked('a')]).toEqual([{ value: expect.anything() }, false]);
+  });
+
+  it('is not awaited if its library throws when it is asked for the state', async () => {
+    const { locks } = start();
+    const broken = { state: () => JSON.parse('no state'), watch: () => new TransactionWatch() };
+    locks.context.transactions.searchWith(() => [broken]);
+    expect([await locks.withLock('a', ran), await locks.isLocked('a')]).toEqual(['ran', false]);
   });
 
   it('leaves nothing that a shutdown waits for', async () => {
