@@ -253,7 +253,10 @@ describe('A call whose lock has expired before it could take it', () => {
   });
 
   it.each([false, true])('leaves the key free if it gives up (an earlier attempt hangs: %s)', async (hangs) => {
-    const world = manualLocks();
+    // With a queue in the store, a call makes its attempt also if it is not the next one.
+    const world = manualLocks((memory) =>
+      withMethods(memory, { onRelease: () => () => undefined, leaveQueue: () => undefined }),
+    );
     const { locks, runtime, store } = world;
     if (hangs) {
       const earlier = new AbortController();
@@ -277,13 +280,17 @@ describe('A release in a store that lets processes take turns', () => {
     const { memory, runtime } = manualLocks();
     const release = jest.fn<TurnTakingStore['release']>((key, owner) => memory.release(key, owner));
     let attempts = 0;
-    const acquire: LockStore['acquire'] = (...args) =>
-      ++attempts > 1 && isUnanswered ? new Promise(() => undefined) : memory.acquire(...args);
+    const acquire: LockStore['acquire'] = async (...args) => {
+      // A turn begins only if another call waits at the time of the grant.
+      if (++attempts === 1) await pause(runtime, 1);
+      else if (isUnanswered) await pause(runtime, LONG_MS);
+      return memory.acquire(...args);
+    };
     const store = withMethods(memory, { takesTurns: true, combinesMarks: true, acquire, release });
     const locks = new LockManager(store, {}, runtime);
     const first = locks.acquire('a', { wait: '1m' });
     watch(locks.acquire(keys, { ...options, wait: '1m' }));
-    await runtime.advance(0);
+    await runtime.advance(1);
     locks.context.waiters.wakeAll();
     await runtime.advance(0);
     release.mockClear();
