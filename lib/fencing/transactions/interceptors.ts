@@ -35,7 +35,10 @@ export function createHandle<T extends object>(
   return handle;
 }
 
-/** By the replacement that a later one still covers. Otherwise, a pooled connection would keep one for each transaction. */
+/**
+ * A replacement can't be removed while a later one wraps it. Its restorer waits here until that one is gone. Otherwise,
+ * a pooled connection would keep one more wrapper after each transaction.
+ */
 const postponedRestorers = new WeakMap<object, () => void>();
 
 /** Replaces methods of an object that the library passes to the work itself. Returns a function that restores them. */
