@@ -1,14 +1,13 @@
 import type { HttpAdapterHost } from '@nestjs/core';
 import { findScope } from '../../locks/holding/lock-scope.js';
 import { findPrototypeOfReplies, type Reply } from '../internals/fastify-reply.js';
-import { onResponseEnd } from './response-events.js';
+import { onResponseEnd, wrapMethod } from './response-events.js';
 
 const replacements = new WeakSet<object>();
 
 /**
  * A reply of Fastify can be awaited, which `return reply.send(…)` does. In Fastify 5.12.10, and with HTTP/2, that wait
- * may never end if the client has left, so locked work would keep its key for good. Other code keeps that behavior,
- * because a hook that has refused a request can rely on it to keep the handler from running.
+ * may never end if the client has left, so locked work would keep its key for good. Other code keeps that behavior.
  */
 export function endLockedWaitsForReplies(http: HttpAdapterHost): void {
   const prototype = findPrototypeOfReplies(http);
@@ -19,8 +18,29 @@ export function endLockedWaitsForReplies(http: HttpAdapterHost): void {
     new Promise<void>((resolve, reject) => {
       original.call(this, resolve, reject);
       onResponseEnd(this.raw, () => resolve());
-    }).then(fulfilled, (error: unknown) => rejected?.(error));
+    })
+      .then(() => skipRemainingSteps(this))
+      .then(fulfilled, (error: unknown) => rejected?.(error));
   };
   replacements.add(replacement);
   Reflect.set(prototype, 'then', replacement);
+}
+
+/**
+ * A hook refuses a request by awaiting its reply. After that wait, Fastify runs the next hooks and the handler unless the
+ * reply counts as sent. `hijack()` would stop them too, but then a later `send` would leave its stream open.
+ */
+function skipRemainingSteps(reply: Reply): void {
+  if (reply.sent) return;
+  const markAsSent = (): unknown =>
+    Object.defineProperty(reply, 'sent', { value: true, configurable: true, writable: true });
+  markAsSent();
+  wrapMethod(reply, 'send', (send) => {
+    Reflect.deleteProperty(reply, 'sent');
+    try {
+      return send();
+    } finally {
+      markAsSent();
+    }
+  });
 }

@@ -3,6 +3,7 @@ import type { ServerResponse } from 'node:http';
 
 export interface Reply {
   readonly raw: ServerResponse;
+  readonly sent: boolean;
   readonly then: (this: Reply, fulfilled: () => void, rejected?: (error: unknown) => void) => void;
 }
 

@@ -21,6 +21,8 @@ function sendEndlessFile(reply: Reply): Reply {
 }
 
 const unlocked = { closed: deferred(), hasContinued: false };
+const refused = { hasRun: false };
+const late = { hasBegun: deferred(), file: new PassThrough() };
 
 @Injectable()
 class Exporter {
@@ -51,6 +53,20 @@ class Exports {
   @Get('callback')
   async callback(@Res() reply: Reply): Promise<void> {
     await this.locks.withLock('callback', () => sendEndlessFile(reply));
+  }
+
+  @Get('refused')
+  refused(): void {
+    refused.hasRun = true;
+  }
+
+  @Get('late')
+  async late(@Res() reply: Reply): Promise<void> {
+    await this.locks.withLock('late', () => {
+      late.hasBegun.resolve();
+      return reply;
+    });
+    reply.send(late.file);
   }
 
   @Get('unlocked')
@@ -85,6 +101,9 @@ describe('When a client of Fastify disconnects', () => {
     }).compile();
     const adapter = new FastifyAdapter();
     restoreFastify = ignoreDisconnects(adapter.getInstance());
+    adapter.getInstance().addHook('preHandler', async ({ url }, reply) => {
+      if (url === '/refused') await app.get(LockManager).withLock('hook', () => sendEndlessFile(reply as never));
+    });
     app = testModule.createNestApplication(adapter as never, { logger: false });
     await app.listen(0, '127.0.0.1');
   });
@@ -103,6 +122,19 @@ describe('When a client of Fastify disconnects', () => {
     expect(await locks.isLocked(path)).toBe(true);
     disconnect();
     await locks.withLock(path, { wait: '20s' }, () => undefined);
+  });
+
+  it('a locked hook that has refused the request releases its key, and the handler does not run', async () => {
+    (await startDownload('refused'))();
+    await app.get(LockManager).withLock('hook', { wait: '20s' }, () => nextTurn());
+    expect(refused.hasRun).toBe(false);
+  });
+
+  it('Fastify still closes a stream that is sent after the locked wait', async () => {
+    const request = get(`${await app.getUrl()}/late`).on('error', () => undefined);
+    await late.hasBegun.promise;
+    request.destroy();
+    await once(late.file, 'close');
   });
 
   it('code without a lock waits as Fastify wants it to', async () => {
