@@ -253,6 +253,29 @@ export function deliverInSavepoints(): Promise<void> {
   });
 }
 
+/** A savepoint with a further locked call is rolled back after the work. */
+export function deliverBeforeSavepoint(): Promise<void> {
+  return run(async (wallets) => {
+    await setup.transaction(async (tx) => {
+      await addOnce(wallets, tx);
+      await setup.savepoint(tx, (inner) => add(wallets, inner).then(rollBack)).catch(ignoreRollback);
+    });
+    await setup.transaction((tx) => addOnce(wallets, tx));
+  });
+}
+
+/** After the work of the first delivery, this statement makes the server refuse the commit. Its error is caught. */
+export function deliverAfterFailedCommit(statement: string): Promise<void> {
+  return run(async (wallets) => {
+    const first = setup.transaction(async (tx) => {
+      await addOnce(wallets, tx);
+      await Promise.allSettled([client.query(tx, statement)]);
+    });
+    await Promise.allSettled([first]);
+    await setup.transaction((tx) => addOnce(wallets, tx));
+  });
+}
+
 /** The method commits its own transaction, and that of its caller is rolled back. */
 export function deliverInNewTransaction(): Promise<void> {
   return run(async (wallets) => {

@@ -317,6 +317,22 @@ describe.each<[SqlDialect, Family, () => Promise<Database>]>([
         expect(await total()).toBe(1);
       });
 
+      it('refuses such a statement in each transaction that has no claim in its database', async () => {
+        let statement: any;
+        await fenced(OLD, async (tx) => void (statement = tx.prepare('UPDATE counter SET total = total + 1')));
+        const expectRefusal = async () => expect(() => statement.run()).toThrow('after the end of its work');
+        await driver.transaction(expectRefusal);
+
+        const other = new (load('better-sqlite3'))(':memory:');
+        other.exec(fencingSchemaSql('sqlite'));
+        await driver.transaction(() => fencedTransaction(other, { resource, token: OLD }, expectRefusal));
+        other.close();
+
+        const rolledBack = fenced(OLD, () => (run('ROLLBACK'), expectRefusal()));
+        await expect(rolledBack).rejects.toMatchObject({ reason: 'ended' });
+        expect(await total()).toBe(0);
+      });
+
       it('lets a nested call with its own transaction wait for the only connection, but not forever', async () => {
         const nested = () =>
           fencedTransaction(driver.root, { resource: 'b', token: OLD }, (tx) => increment(driver, tx), { join: false });

@@ -3,6 +3,7 @@ import type { PoolClient } from 'pg';
 import { LockOptionsError, StaleTokenError } from '../../../lib/common/errors.js';
 import { claimFence, fencedTransaction, fencingSchemaSql } from '../../../lib/fencing/index.js';
 import type { SqlClient } from '../../../lib/fencing/sql-session.js';
+import { manualLocks } from '../../support/locks/manual-locks.js';
 import { PHRASES } from '../../support/phrases.js';
 import { PostgresFixture } from './postgres-fixture.js';
 
@@ -248,6 +249,14 @@ describe('A claim in a transaction', () => {
       await begin(second);
       await claimFence(second, { resource: database.resource(), token: OLD });
     });
+  });
+
+  it('of work with `once` leaves no marker after a rollback, also if only the claim shows that transaction', async () => {
+    const { locks } = manualLocks();
+    await first.query('BEGIN');
+    await locks.withLock(resource, { once: 'pay', rememberFor: '1d' }, (lock) => claimFence(first, lock));
+    await first.query('ROLLBACK');
+    expect(await locks.isDone(resource, 'pay')).toBe(false);
   });
 
   it.each(['REPEATABLE READ', 'SERIALIZABLE'])(

@@ -16,6 +16,8 @@ export class ApiProxy {
   script: ((kind: Kind, url: string) => Reply | undefined) | undefined;
   /** Moves the time in the replies. */
   clockJumpMs = 0;
+  /** Replaces the time of the server in its responses. */
+  fixedTime: number | undefined;
   /** The watches that report changes: the response to the client, and the one of the server. */
   readonly watches = new Map<ServerResponse, IncomingMessage>();
   readonly #listener: Server;
@@ -83,7 +85,7 @@ export class ApiProxy {
     }
     const sent = request(this.target.url + url, { method, headers, ca: this.target.authority.own.cert }, (upstream) => {
       if (reply === 'lost') return;
-      const date = new Date(Date.parse(upstream.headers.date!) + this.clockJumpMs).toUTCString();
+      const date = new Date(this.fixedTime ?? Date.parse(upstream.headers.date!) + this.clockJumpMs).toUTCString();
       response.writeHead(upstream.statusCode!, { ...upstream.headers, date }).flushHeaders();
       if (kind === 'watch') this.watches.set(response, upstream);
       upstream.on('error', () => response.destroy()).pipe(response);

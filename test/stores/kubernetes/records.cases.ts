@@ -61,6 +61,20 @@ export function recordsCases(lab: KubernetesLab): void {
     expect([await store.markDone('k', 'a', 'w', TTL_MS), await store.isDone('k', 'w')]).toEqual([false, false]);
   });
 
+  it('keeps a mark for no longer than it tells the jobs, whose next run would otherwise be skipped', async () => {
+    const store = await lab.open();
+    await store.acquire('k', 'a', TTL_MS);
+    // The server tells only whole seconds, so the extra millisecond costs almost a second.
+    const writtenAt = Math.floor(Date.now() / 1000) * 1000;
+    const rememberForMs = 60_001;
+    lab.api.fixedTime = writtenAt;
+    await store.markDone('k', 'a', 'w', rememberForMs);
+    lab.api.fixedTime = writtenAt + 999 + rememberForMs;
+    expect(await store.isDone('k', 'w')).toBe(true);
+    lab.api.fixedTime = writtenAt + rememberForMs + store.markRoundingMs;
+    expect(await store.isDone('k', 'w')).toBe(false);
+  });
+
   it('does not take the 404 of a proxy for a missing mark', async () => {
     const store = await lab.open();
     lab.api.replyOnce('get', { status: 404, body: {} });

@@ -103,6 +103,78 @@ describe('A callback in the current transaction of a provider', () => {
   });
 });
 
+describe('Work with `once` whose caller rolls back', () => {
+  const succeed = async (..._args: unknown[]): Promise<void> => undefined;
+
+  class DataSource {
+    readonly manager = {};
+    /** As with SQLite, there is only one runner. */
+    readonly runner = { isTransactionActive: false, commitTransaction: succeed };
+    readonly driver = { createQueryRunner: () => this.runner };
+
+    createEntityManager(): void {}
+
+    createQueryRunner(): DataSource['runner'] {
+      return this.driver.createQueryRunner();
+    }
+  }
+
+  class EntityManager {
+    readonly connection = { commit: (trx: { error?: Error }) => (trx.error ? Promise.reject(trx.error) : succeed()) };
+    readonly driver = { getConnection: () => this.connection };
+
+    getUnitOfWork(): void {}
+
+    getTransactionContext(): void {}
+  }
+
+  class TransactionHost {
+    readonly _options = { wrapWithTransaction: succeed };
+
+    withoutTransaction(): void {}
+
+    isTransactionActive(): void {}
+  }
+
+  async function isDoneAfter(provider: object, work: () => unknown): Promise<boolean> {
+    class Payments {
+      @WithLock('wallet', { once: 'pay', rememberFor: '1d' })
+      async pay(_tx: unknown): Promise<void> {
+        await work();
+      }
+    }
+    createProviderSearch([provider]);
+    const [{ locks }, tx] = [manualLocks(), new FakeTransaction()];
+    await withLocks(new Payments(), locks).pay(tx);
+    await tx.rollBack();
+    return locks.isDone('wallet', 'pay');
+  }
+
+  it.each<[string, object, boolean]>([
+    ['a transaction', {}, true],
+    ['a savepoint of Knex', { parentTransaction: {} }, false],
+    ['a savepoint of Kysely', { savepointName: 'a' }, false],
+    ['a transaction in vain', { error: new Error('The commit fails.') }, false],
+  ])('is done only if MikroORM has saved it, after it has committed %s', async (_what, trx, isDone) => {
+    const em = new EntityManager();
+    expect(await isDoneAfter(em, () => em.connection.commit(trx).catch(idle))).toBe(isDone);
+  });
+
+  it('is done if it has committed a new transaction of @nestjs-cls/transactional', async () => {
+    const host = new TransactionHost();
+    expect(await isDoneAfter(host, () => host._options.wrapWithTransaction())).toBe(true);
+  });
+
+  it('adds no hook to the shared runner of SQLite, which would get a further one for each call', async () => {
+    const source = new DataSource();
+    source.runner.isTransactionActive = true;
+    await isDoneAfter(source, () => source.createQueryRunner());
+    source.runner.isTransactionActive = false;
+    await start().wallets.add(() => source.createQueryRunner());
+    expect(source.runner.commitTransaction).toBe(succeed);
+  });
+});
+
 describe('A transaction of @nestjs-cls/transactional whose callback is repeated, as on MongoDB', () => {
   class TransactionHost {
     tx: object | undefined;

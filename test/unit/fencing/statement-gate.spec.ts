@@ -1,10 +1,12 @@
 import { describe, expect, it, jest } from '@jest/globals';
+import { AsyncResource } from 'node:async_hooks';
 import { toClaim } from '../../../lib/fencing/fence.js';
 import type { SqlDialect } from '../../../lib/fencing/sql-session.js';
 import { createHandle, forMethods, intercept } from '../../../lib/fencing/transactions/interceptors.js';
 import { SqlGuard } from '../../../lib/fencing/transactions/sql-guard.js';
 import { ONLY_THE_GUARD_MAY_END, StatementGate } from '../../../lib/fencing/transactions/statement-gate.js';
 import { kindOf } from '../../../lib/fencing/transactions/statement-kinds.js';
+import { deferred } from '../../integration/nest/deferred.js';
 
 const endsTransaction = (sql: string, dialect: SqlDialect): boolean => kindOf(sql, dialect) === 'ending';
 
@@ -35,6 +37,7 @@ describe('The gate for the statements of the work', () => {
   it.each<[SqlDialect, string, string]>([
     ['postgres', "UPDATE a SET b = '\\'; ROLLBACK; UPDATE a SET b = 1", 'ending'],
     ['postgres', "PREPARE TRANSACTION 'a'", 'ending'],
+    ['postgres', "PREPARE TRANSACTION 'order-1'", 'ending'],
     ['postgres', 'SELECT a$b$; ROLLBACK /* to a */', 'ending'],
     ['postgres', 'PREPARE transaction AS SELECT 1', 'unknown'],
     ['postgres', "SELECT E'\\'; COMMIT', E'''\\'; END', \"; END\"", 'plain'],
@@ -79,6 +82,39 @@ describe('The gate for the statements of the work', () => {
       expect(sent).toEqual(['CALL', diagnostic, 'probe', withWrite]);
     },
   );
+
+  it('sends no statement while the server is asked, or after it has failed to answer', async () => {
+    const [answer, send] = [deferred(), jest.fn()];
+    const isOpen = (): Promise<boolean> => answer.promise.then(() => Promise.reject(new Error('No answer.')));
+    const gate = new StatementGate('mysql', undefined, { statements: [], isOpen });
+    await gate.send('CALL', () => undefined);
+    const first = gate.send('UPDATE', send);
+    await new Promise((resolve) => setImmediate(resolve));
+    const second = gate.send('DELETE', send);
+    answer.resolve();
+    await Promise.all([first, second].map((each) => expect(each).rejects.toThrow('No answer.')));
+    expect(send).not.toHaveBeenCalled();
+  });
+
+  it('lets the probe pass, also if the library sends it in another async context', async () => {
+    const outside = AsyncResource.bind((sql: string) => gate.send(sql, () => true));
+    const isOpen = async (): Promise<boolean> => Boolean(await outside('SAVEPOINT probe'));
+    const gate: StatementGate = new StatementGate('mysql', undefined, { statements: ['SAVEPOINT probe'], isOpen });
+    await gate.send('CALL', () => undefined);
+    expect(await gate.send('UPDATE', () => 'sent')).toBe('sent');
+  });
+
+  it('asks the server also before a statement that continues the async context of the last one', async () => {
+    const gate = new StatementGate('mysql', undefined, { statements: [], isOpen: async () => false });
+    let sendNext!: () => Promise<unknown>;
+    await gate.send('CALL', () => void (sendNext = AsyncResource.bind(() => gate.send('UPDATE', () => 'sent'))));
+    await expect(sendNext()).rejects.toThrow(ONLY_THE_GUARD_MAY_END);
+  });
+
+  it('is idle again after a statement, so that a slow holder goes on sending signs of life', async () => {
+    const gate = new StatementGate('postgres');
+    expect([await gate.send('SELECT 1', () => gate.isIdle), gate.isIdle]).toEqual([false, true]);
+  });
 
   it('lets a hook of the library send a statement from inside of another one', async () => {
     const gate = new StatementGate('sqlite');

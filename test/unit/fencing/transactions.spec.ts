@@ -5,6 +5,7 @@ import { fencedTransaction, LockManager, MemoryStore, type FencedTransactionOpti
 import { mockedLibrary, registerMock } from '../../../lib/fencing/libraries/mock.js';
 import type { Database, Guard } from '../../../lib/fencing/transactions/database.js';
 import { StatementGate } from '../../../lib/fencing/transactions/statement-gate.js';
+import { manualLocks } from '../../support/locks/manual-locks.js';
 import { PHRASES } from '../../support/phrases.js';
 import { deferred } from '../../integration/nest/deferred.js';
 
@@ -339,6 +340,21 @@ describe('A nested call', () => {
       });
       await task;
       expect(log).toEqual(['begin', 'commit', 'begin', 'nested', 'commit']);
+    });
+
+    it('does not take an outer call with the same token for one under its lock', async () => {
+      const db = createDb();
+      let task!: Promise<unknown>;
+      await manualLocks().locks.withLock('outer', (outer) =>
+        fencedTransaction(db as any, outer, async () => {
+          task = manualLocks().locks.withLock('refund', (lock) =>
+            fencedTransaction(db as any, lock, () => expect(lock.fencingToken).toBe(outer.fencingToken)),
+          );
+          for (let step = 0; step < 5; step++) await setImmediate();
+        }),
+      );
+      await task;
+      expect(log).toEqual(['begin', 'commit', 'begin', 'commit']);
     });
 
     it('does not join if only the transaction of another request awaits it', async () => {

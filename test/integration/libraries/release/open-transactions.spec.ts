@@ -14,6 +14,7 @@ let database: PostgresFixture;
 beforeAll(async () => {
   database = await PostgresFixture.start();
   await database.pool.query('CREATE TABLE counter AS SELECT 0 AS total');
+  await database.pool.query('CREATE TABLE seats (id int UNIQUE DEFERRABLE INITIALLY DEFERRED)');
 });
 afterAll(() => database.stop());
 
@@ -46,7 +47,20 @@ function testLibrary(versions: string, library: string, kind: Parameters<typeof 
       await programs('deliverInSavepoints');
       expect(await readCounter()).toBe(1);
     });
+
+    it('does not repeat such work after the rollback of a later savepoint', async () => {
+      await programs('deliverBeforeSavepoint');
+      expect(await readCounter()).toBe(1);
+    });
   }
+
+  it.each([
+    ['fails', 'INSERT INTO seats VALUES (1), (1)'],
+    ['becomes a rollback after a caught error', 'SELECT 1 / 0'],
+  ])('repeats such work if the commit %s', async (_how, statement) => {
+    await programs('deliverAfterFailedCommit', statement);
+    expect(await readCounter()).toBe(1);
+  });
 
   it('frees the key of a method that ends or begins after the commit', async () => {
     expect(await programs('outliveTransaction')).toBe(false);
