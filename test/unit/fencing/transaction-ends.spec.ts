@@ -1,8 +1,9 @@
 import { describe, expect, it } from '@jest/globals';
 import { EventEmitter } from 'node:events';
 import { setImmediate } from 'node:timers/promises';
+import { watchPromise } from '../../../lib/fencing/libraries/transaction-ends.js';
 import { readTransaction } from '../../../lib/fencing/libraries/transaction-readers.js';
-import type { TransactionWatch } from '../../../lib/locks/transactions/transaction-watch.js';
+import { TransactionWatch } from '../../../lib/locks/transactions/transaction-watch.js';
 import { deferred } from '../../integration/nest/deferred.js';
 import { FakeTransaction } from '../../integration/nest/fake-transaction.js';
 
@@ -78,6 +79,14 @@ describe('A transaction of pg', () => {
     return { connection, escapeIdentifier: String, getTransactionStatus: () => 'T', query: succeed };
   }
 
+  it('is committed when the server says so', async () => {
+    const commit = ({ connection }: { connection: EventEmitter }): void => {
+      connection.emit('commandComplete', { text: 'COMMIT' });
+      connection.emit('readyForQuery', { status: 'I' });
+    };
+    expect(await stateAfter(createClient(), commit)).toBe('committed');
+  });
+
   it('is rolled back when its connection ends, and leaves no listener there', async () => {
     const client = createClient();
     expect(await stateAfter(client, ({ connection }) => connection.emit('end'))).toBe('rolled back');
@@ -102,7 +111,7 @@ describe('A transaction of pg', () => {
 });
 
 describe('A transaction of Drizzle on mysql2 without a provider', () => {
-  const createClient = () => ({ beginTransaction: succeed, query: succeed, release: succeed });
+  const createClient = () => ({ beginTransaction: succeed, query: async (_query: object) => [{}], release: succeed });
 
   it.each<[string, string, (client: ReturnType<typeof createClient>) => unknown]>([
     ['committed', 'its commit', (client) => client.query({ sql: 'commit' })],
@@ -137,6 +146,13 @@ describe('A transaction of Kysely', () => {
     expect(await stateAfter(createTrx(connection), () => end(connection))).toBe(state);
   });
 
+  it('is rolled back if the server answers its COMMIT in that way', async () => {
+    const connection = { executeQuery: async (_query: object) => ({ rows: [{ command: 'ROLLBACK' }] }) };
+    expect(await stateAfter(createTrx(connection), () => connection.executeQuery({ sql: 'commit' }))).toBe(
+      'rolled back',
+    );
+  });
+
   it('keeps no key and saves no marker once it refuses its connection', async () => {
     expect(stateOf(await watchOf(createTrx(fail())))).toBe('rolled back');
   });
@@ -167,7 +183,11 @@ describe('A transaction of Knex', () => {
     ['committed', 'it sends a COMMIT', (trx) => trx.client.query({}, 'COMMIT;')],
   ])('is %s when %s', async (state, _end, end) => expect(await stateAfter(createTrx(), end)).toBe(state));
 
-  it('outlasts its savepoint, whose repeated rollback undoes no earlier work', async () => {
+  it('is open for a savepoint that has ended', () => {
+    expect(readTransaction({ ...createTrx(createTrx()), isCompleted: () => true })!.state()).toBe('open');
+  });
+
+  it('outlasts its savepoint, whose repeated rollback undoes no other work', async () => {
     const trx = createTrx();
     const watch = await watchOf(trx);
     const before = watch.workEnded();
@@ -175,8 +195,9 @@ describe('A transaction of Knex', () => {
     expect(await watchOf(savepoint)).toBe(watch);
     const inside = watch.workEnded();
     await savepoint.rollback();
+    const later = watch.workEnded();
     await savepoint.rollback();
-    expect([before.isUndone, inside.isUndone]).toEqual([false, true]);
+    expect([before, inside, later].map(({ isUndone }) => isUndone)).toEqual([false, true, false]);
   });
 });
 
@@ -210,6 +231,12 @@ describe('A transaction of Sequelize', () => {
 
   it('outlasts its savepoint', async () => {
     expect(await stateAfter(new Transaction(new Transaction()), (savepoint) => savepoint.commit())).toBe('open');
+  });
+
+  it('has ended when it is finished, but not when its savepoint is', () => {
+    const finished = (parent?: Transaction) => Object.assign(new Transaction(parent), { finished: 'commit' });
+    expect(readTransaction(finished())!.state()).toBe('ended');
+    expect(readTransaction(finished(new Transaction()))!.state()).toBe('unknown');
   });
 
   it('counts only the statements that can write', async () => {
@@ -252,6 +279,11 @@ describe('A transaction of Prisma', () => {
     expect(stateOf(await watchOf(createTx(undefined, () => Promise.reject({ code }))))).toBe(state);
   });
 
+  it('is the same for all of its calls', async () => {
+    const tx = createTx(['outer']);
+    expect(await watchOf(tx)).toBe(await watchOf(tx));
+  });
+
   it('keeps no key after its end', async () => {
     expect(await watchOf(createTx([]))).toBeUndefined();
   });
@@ -283,5 +315,15 @@ describe('A transaction of Prisma', () => {
     const { transaction } = first._engine;
     expect(stateOf(await watchOf(createTx(['outer'], succeed, first._engine)))).toBe('open');
     expect(first._engine.transaction).toBe(transaction);
+  });
+});
+
+describe('A savepoint that a provider begins', () => {
+  it('neither ends its transaction nor undoes earlier work, also if it fails to begin', async () => {
+    const outer = new TransactionWatch();
+    const before = outer.workEnded();
+    await watchPromise(async (register) => register({}), outer);
+    await expect(watchPromise(fail, outer)).rejects.toBe(FAILURE);
+    expect([stateOf(outer), before.isUndone]).toEqual(['open', false]);
   });
 });

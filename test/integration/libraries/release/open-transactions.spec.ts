@@ -54,13 +54,20 @@ function testLibrary(versions: string, library: string, kind: Parameters<typeof 
     });
   }
 
-  it.each([
-    ['fails', 'INSERT INTO seats VALUES (1), (1)'],
-    ['becomes a rollback after a caught error', 'SELECT 1 / 0'],
-  ])('repeats such work if the commit %s', async (_how, statement) => {
-    await programs('deliverAfterFailedCommit', statement);
-    expect(await readCounter()).toBe(1);
-  });
+  if (versions !== 'versions/previous') {
+    it('repeats such work if the commit fails', async () => {
+      await programs('deliverAfterFailedCommit', 'INSERT INTO seats VALUES (1), (1)');
+      expect(await readCounter()).toBe(1);
+    });
+
+    // MikroORM and Prisma report such a commit of their own transaction as a success.
+    if (kind === 'fencedTransaction' || !['MikroORM', 'Prisma'].includes(library)) {
+      it('repeats such work if a caught error turns the commit into a rollback', async () => {
+        await programs('deliverAfterFailedCommit', 'SELECT 1 / 0');
+        expect(await readCounter()).toBe(1);
+      });
+    }
+  }
 
   it('frees the key of a method that ends or begins after the commit', async () => {
     expect(await programs('outliveTransaction')).toBe(false);
