@@ -277,6 +277,19 @@ describe('The guard of an SQL transaction', () => {
     expect(sent.at(-1)).toContain('CURSOR WITH HOLD');
   });
 
+  it.each([
+    ['accepts', undefined, ONLY_THE_GUARD_MAY_END],
+    ['fails at', lost, lost.message],
+  ])('sends no statement after an error if SQLite without a status %s a new BEGIN', async (_how, error, message) => {
+    const run = async (sql: string): Promise<void> => {
+      if (sql === 'BEGIN' && error) throw error;
+    };
+    const gate = new SqlGuard({ session: { dialect: 'sqlite', run }, handle: {}, connect: (given) => given }).tx;
+    const send = (result: () => unknown) => (gate as StatementGate).send('INSERT OR ROLLBACK', result);
+    await send(() => Promise.reject(new Error('duplicate'))).catch(String);
+    await expect(send(() => 'sent')).rejects.toThrow(message);
+  });
+
   it('sends nothing to identify SQLite, and no claim after the transaction has ended', async () => {
     const [guard, sent] = createGuard('sqlite');
     await guard.identify();

@@ -102,6 +102,12 @@ describe('A transaction of pg', () => {
     released.resolve();
   });
 
+  it('is found through Drizzle, also if this version of pg has no status', async () => {
+    const client = { ...createClient(), getTransactionStatus: undefined };
+    const tx = { $with: succeed, rollback: succeed, session: { client } };
+    expect(await stateAfter(tx, () => client.connection.emit('end'))).toBe('rolled back');
+  });
+
   it('shows a savepoint in a statement that is an object', async () => {
     const client = createClient();
     const work = (await watchOf(client)).workEnded();

@@ -1,7 +1,14 @@
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { AsyncResource } from 'node:async_hooks';
 import { setImmediate } from 'node:timers/promises';
-import { fencedTransaction, LockManager, MemoryStore, type FencedTransactionOptions } from 'nestjs-fenced-lock';
+import {
+  fencedTransaction,
+  LockManager,
+  MemoryStore,
+  WithLock,
+  type FencedTransactionOptions,
+} from 'nestjs-fenced-lock';
+import { withLocks } from 'nestjs-fenced-lock/testing';
 import { mockedLibrary, registerMock } from '../../../lib/fencing/libraries/mock.js';
 import type { Database, Guard } from '../../../lib/fencing/transactions/database.js';
 import { StatementGate } from '../../../lib/fencing/transactions/statement-gate.js';
@@ -113,6 +120,16 @@ describe('A guarded transaction', () => {
   it('joins no transaction that has ended', async () => {
     const tx = await guarded(createDb(), (each) => each);
     await expect(guarded(tx as object)).rejects.toThrow('Invalid pool');
+  });
+
+  it('keeps no key of a method that gets it after its end', async () => {
+    class Wallets {
+      @WithLock('wallet')
+      async add(_tx: unknown): Promise<void> {}
+    }
+    const { locks } = manualLocks();
+    await withLocks(new Wallets(), locks).add(await guarded(createDb(), (tx) => tx));
+    expect(await locks.isLocked('wallet')).toBe(false);
   });
 
   it('awaits what the library would await', async () => {
