@@ -282,7 +282,8 @@ describe('A transaction of Prisma', () => {
     ['rolled back', 'P2028'],
     ['open', 'P2010'],
   ])('of version 6 is %s if a statement fails with %s', async (state, code) => {
-    expect(stateOf(await watchOf(createTx(undefined, () => Promise.reject({ code }))))).toBe(state);
+    const tx = createTx(undefined, () => Promise.reject(Object.assign(new Error('It fails.'), { code })));
+    expect(stateOf(await watchOf(tx))).toBe(state);
   });
 
   it('is the same for all of its calls', async () => {
