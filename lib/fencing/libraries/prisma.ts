@@ -9,6 +9,7 @@ import { preparedProbeOf } from '../transactions/server-status.js';
 import { isMissingMark, SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
 import { ifAny, sqlClaim, type Library } from './library.js';
+import { verifiedTransactions } from './prisma-transaction-ends.js';
 
 const CANNOT_BE_PREPARED = '1295';
 /** The code of Prisma for a deadlock in a query of a model. */
@@ -62,6 +63,7 @@ function transaction(db: any, run: (guard: Guard) => Promise<void>, options: Lib
     };
     const rollbackCodes = [...MYSQL_ROLLBACKS, WRITE_CONFLICT];
     const session = sessionOf(tx);
+    verifiedTransactions.add(tx);
     return run(new Class({ session, handle: db, patches, connect, rollbackCodes, probe: preparedProbeOf(session) }));
   };
   // Prisma prepares each statement, and MySQL can't prepare `SAVEPOINT`. A nested transaction of Prisma has one.

@@ -2,6 +2,7 @@ import { definesMethods, isInspectable, isObject } from '../../common/passive-re
 import { currentLink, scopesOf, type LockScope } from '../../locks/holding/lock-scope.js';
 import type { TransactionWatch } from '../../locks/transactions/transaction-watch.js';
 import { intercept, type Interceptor } from '../transactions/interceptors.js';
+import { endIfPrismaIsAborted } from './prisma-transaction-ends.js';
 import { after, providedTransactions, watchPromise } from './transaction-ends.js';
 
 /** Shows what only the code that begins a transaction knows: its end, or that locked work has begun it. */
@@ -18,11 +19,20 @@ const clsTransactionHost: Hook = {
   install(adapter) {
     const begin: Interceptor = (call, [options, work, setTx, outerTx]) => {
       const run = (register: (tx: object) => void): Promise<unknown> => {
+        let begun: object | undefined;
         const setAndRegister = (tx?: object): void => {
-          if (isObject(tx)) register(tx);
+          if (isObject(tx)) {
+            register(tx);
+            begun = tx;
+          }
           setTx(tx);
         };
-        return call([options, work, setAndRegister, outerTx]);
+        const workAndCheck = async (...args: unknown[]): Promise<unknown> => {
+          const result: unknown = await work(...args);
+          if (begun) await endIfPrismaIsAborted(providedTransactions.get(begun)!, begun);
+          return result;
+        };
+        return call([options, outerTx ? work : workAndCheck, setAndRegister, outerTx]);
       };
       return outerTx ? watchPromise(run, providedTransactions.get(outerTx)) : noteCommit(watchPromise(run));
     };

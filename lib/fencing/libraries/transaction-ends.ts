@@ -1,12 +1,10 @@
 import { waitAtMost } from '../../common/promises.js';
-import { setImmediate, systemRuntime } from '../../common/runtime.js';
+import { systemRuntime } from '../../common/runtime.js';
 import { TransactionWatch } from '../../locks/transactions/transaction-watch.js';
+import { hasCode, IN_FAILED_TRANSACTION } from '../database-errors.js';
 import { forMethods, intercept, type Interceptor, type Interceptors } from '../transactions/interceptors.js';
 
 // Each function here shows the end of a transaction that the application has begun. See docs/design/assumptions.md.
-
-const PRISMA_SCOPE = Symbol.for('prisma.client.transaction.scope_context');
-const PRISMA_CLOSED = 'P2028';
 
 const END = /^\s*(?:(commit|end)|rollback|abort)(?:\s+(?:work|transaction))?\s*;?\s*$/i;
 const SAVEPOINT =
@@ -44,10 +42,10 @@ function interceptUntilEnd(target: object, watch: TransactionWatch, interceptors
 }
 
 /** Delays a result until `react` has ended, so that the keys are free when the caller learns of its commit. */
-export function after<T>(result: PromiseLike<T>, react: (hasSucceeded: boolean, value?: T) => unknown): Promise<T> {
+export function after<T>(result: PromiseLike<T>, react: (hasSucceeded: boolean) => unknown): Promise<T> {
   return Promise.resolve(result).then(
     async (value) => {
-      await react(true, value);
+      await react(true);
       return value;
     },
     async (error: unknown) => {
@@ -57,9 +55,30 @@ export function after<T>(result: PromiseLike<T>, react: (hasSucceeded: boolean, 
   );
 }
 
-/** PostgreSQL answers the `COMMIT` of such a transaction without an error, and rolls it back. */
-function isAborted(connection: any): boolean {
-  return connection?.getTransactionStatus?.() === 'E';
+/**
+ * After a failed statement, PostgreSQL answers `COMMIT` without an error, and rolls back. A client of pg shows that in
+ * its messages. They also show the end after a callback or several statements in one text.
+ */
+function readMessagesOfPg(watch: TransactionWatch, client: any): void {
+  const messages = client?.escapeIdentifier && client.connection;
+  if (!messages || !watch.isOpen) return;
+  let lastCommand: string | undefined;
+  const listeners = Object.entries({
+    commandComplete: ({ text }: { text: string }) => void (lastCommand = text),
+    readyForQuery: ({ status }: { status: string }) => void (status === 'I' && watch.end(lastCommand === 'COMMIT')),
+    end: () => void watch.end(false),
+  });
+  for (const [event, listener] of listeners) messages.on(event, listener);
+  watch.onEnd(() => listeners.forEach(([event, listener]) => messages.off(event, listener)));
+}
+
+/** If a library hides its client, only a statement before the commit shows that PostgreSQL will roll back. */
+export async function endIfAborted(watch: TransactionWatch, send: (sql: string) => unknown): Promise<void> {
+  try {
+    await send('SELECT 1');
+  } catch (error) {
+    if (hasCode(error, IN_FAILED_TRANSACTION)) await watch.end(false);
+  }
 }
 
 function textOf(statement: any): string {
@@ -83,14 +102,12 @@ function readStatements(watch: TransactionWatch, connection?: unknown): Intercep
       noteStatement(watch, sql);
       return call(args);
     }
-    const commits = end[1] !== undefined && !isAborted(connection);
-    return after(call(args), (hasSucceeded, result: any) =>
-      watch.end(commits && hasSucceeded && result?.rows?.[0]?.command !== 'ROLLBACK'),
-    );
+    readMessagesOfPg(watch, connection);
+    return endsWith(watch, end[1] !== undefined)(call, args);
   };
 }
 
-function endsWith(watch: TransactionWatch, commits: boolean, isEnd = (): boolean => true): Interceptor {
+export function endsWith(watch: TransactionWatch, commits: boolean, isEnd = (): boolean => true): Interceptor {
   return (call, args) => after(call(args), (hasSucceeded) => isEnd() && watch.end(commits && hasSucceeded));
 }
 
@@ -109,17 +126,9 @@ export function watchTypeOrm(runner: any): TransactionWatch {
   });
 }
 
-/** Reads the messages of the server, which show the end also after a callback or several statements in one text. */
 export function watchPg(client: any): TransactionWatch {
   return watchOnce(client, (watch) => {
-    let lastCommand: string | undefined;
-    const listeners = Object.entries({
-      commandComplete: ({ text }: { text: string }) => void (lastCommand = text),
-      readyForQuery: ({ status }: { status: string }) => void (status === 'I' && watch.end(lastCommand === 'COMMIT')),
-      end: () => void watch.end(false),
-    });
-    for (const [event, listener] of listeners) client.connection.on(event, listener);
-    watch.onEnd(() => listeners.forEach(([event, listener]) => client.connection.off(event, listener)));
+    readMessagesOfPg(watch, client);
     interceptUntilEnd(client, watch, {
       query(call, args) {
         const sql = textOf(args[0]);
@@ -177,8 +186,13 @@ async function findKyselyWatch(trx: any): Promise<TransactionWatch> {
 }
 
 function interceptKysely(connection: object, watch: TransactionWatch): void {
+  const read = readStatements(watch);
+  let hasFailed = false;
   interceptUntilEnd(connection, watch, {
-    executeQuery: readStatements(watch),
+    async executeQuery(call, args) {
+      if (hasFailed && END.exec(textOf(args[0]))?.[1]) await endIfAborted(watch, (sql) => call([{ ...args[0], sql }]));
+      return after(read(call, args) as Promise<unknown>, (hasSucceeded) => (hasFailed ||= !hasSucceeded));
+    },
     // Some dialects end a transaction without a statement.
     commitTransaction: endsWith(watch, true),
     rollbackTransaction: (call, args) => (args[0] ? call(args) : endsWith(watch, false)(call, args)),
@@ -241,61 +255,15 @@ export function watchSequelize(transaction: any): TransactionWatch {
     watch.onEnd(intercept(transaction.connection, forMethods(['query', 'execute', 'run', 'execSql'], countWrite)));
     intercept(transaction, {
       commit(call, args) {
-        commits = !isAborted(transaction.connection);
-        return endsWith(watch, commits)(call, args);
+        commits = true;
+        readMessagesOfPg(watch, transaction.connection);
+        return endsWith(watch, true)(call, args);
       },
       rollback: endsWith(watch, false),
       // The hooks of `afterCommit` can ask for a kept key. Without `forceCleanup`, this also follows a failed commit.
       cleanup: before(() => transaction.forceCleanup && void watch.end(commits)),
     });
   });
-}
-
-interface PrismaTransaction {
-  readonly watch: TransactionWatch;
-  /** The nested transactions that are open, and the outermost one. Version 6 has none. */
-  readonly stack: readonly unknown[] | undefined;
-}
-
-/** By the engine, and then by the id of the transaction. */
-const prismaTransactions = new WeakMap<object, Map<unknown, PrismaTransaction>>();
-
-export async function watchPrisma(tx: any): Promise<TransactionWatch | undefined> {
-  const stack: unknown[] | undefined = tx[PRISMA_SCOPE]?.scopeState?.stack;
-  if (stack?.length === 0) return undefined;
-  const open = watchPrismaEngine(tx._engine);
-  let id: unknown;
-  // The callback gets the transaction at once, and sends nothing.
-  void tx._createPrismaPromise(async (transaction: { id: unknown }) => (id = transaction.id)).then();
-  const known = open.get(id);
-  if (known) return known.watch;
-  const watch = new TransactionWatch();
-  open.set(id, { watch, stack });
-  watch.onEnd(() => open.delete(id));
-  // Only a statement shows whether a transaction of version 6 has ended already.
-  if (!stack)
-    await tx.$queryRawUnsafe('SELECT 1').catch((error: any) => error?.code === PRISMA_CLOSED && watch.end(false));
-  return watch;
-}
-
-function watchPrismaEngine(engine: object): Map<unknown, PrismaTransaction> {
-  const known = prismaTransactions.get(engine);
-  if (known) return known;
-  const open = new Map<unknown, PrismaTransaction>();
-  prismaTransactions.set(engine, open);
-  intercept(engine, {
-    transaction(call, args) {
-      const [action, , info] = args;
-      const { watch, stack } = open.get(action === 'start' ? info?.newTxId : info?.id) ?? {};
-      if (!watch) return call(args);
-      if (!stack || stack.length <= 1) return endsWith(watch, action === 'commit')(call, args);
-      if (action === 'start') watch.savepointSet(stack.at(-1));
-      if (action === 'rollback') watch.rolledBackTo(stack.at(-1));
-      // If the outermost callback ends before a nested one, Prisma rolls back each level, and then empties the stack.
-      return after(call(args), () => void setImmediate(() => stack.length === 0 && void watch.end(false)));
-    },
-  });
-  return open;
 }
 
 /** By what the callback of a transaction has received, if a provider has begun it. */

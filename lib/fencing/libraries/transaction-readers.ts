@@ -1,13 +1,13 @@
 import { types } from 'node:util';
 import { definesMethods, isInspectable, readValue } from '../../common/passive-reading.js';
 import type { ObservedTransaction } from '../../locks/transactions/transaction-watch.js';
+import { watchPrisma } from './prisma-transaction-ends.js';
 import {
   providedTransactions,
   watchKnex,
   watchKysely,
   watchMysql,
   watchPg,
-  watchPrisma,
   watchSequelize,
   watchTypeOrm,
 } from './transaction-ends.js';

@@ -35,6 +35,11 @@ export class TransactionWatch {
     return this.#writes;
   }
 
+  /** Whether any work waits for the commit to save its marker. */
+  get hasWork(): boolean {
+    return this.#work.length > 0;
+  }
+
   /** Resolves when the listeners have reacted to the end. Undefined before the end. */
   get settled(): Promise<unknown> | undefined {
     return this.#settled;

@@ -81,21 +81,13 @@ const SETUPS = {
   }),
 
   '@nestjs-cls/transactional'(): Setup {
-    const { ClsPluginTransactional, TransactionHost } = load('@nestjs-cls/transactional');
     const { TransactionalAdapterTypeOrm } = load('@nestjs-cls/transactional-adapter-typeorm');
-    const database = { module: DatabaseModule, providers: [{ provide: 'db', useValue: client.root }], exports: ['db'] };
-    const adapter = new TransactionalAdapterTypeOrm({ dataSourceToken: 'db' });
-    const plugins = [new ClsPluginTransactional({ imports: [database], adapter })];
-    const run = (propagation: string, work: (tx: any) => Promise<unknown>): Promise<unknown> => {
-      const host = TransactionHost.getInstance();
-      return host.withTransaction(propagation, () => work(host.tx));
-    };
-    return {
-      imports: [load('nestjs-cls').ClsModule.forRoot({ plugins })],
-      transaction: (work) => run('REQUIRED', work),
-      savepoint: (_tx, work) => run('NESTED', work),
-      requireNew: (work) => run('REQUIRES_NEW', work),
-    };
+    return withClsAdapter(new TransactionalAdapterTypeOrm({ dataSourceToken: 'db' }));
+  },
+
+  '@nestjs-cls/transactional with Prisma'(): Setup {
+    const { TransactionalAdapterPrisma } = load('@nestjs-cls/transactional-adapter-prisma');
+    return withClsAdapter(new TransactionalAdapterPrisma({ prismaInjectionToken: 'db', sqlFlavor: 'postgresql' }));
   },
 
   'typeorm-transactional'(): Setup {
@@ -133,6 +125,22 @@ const SETUPS = {
     };
   },
 };
+
+function withClsAdapter(adapter: object): Setup {
+  const { ClsPluginTransactional, TransactionHost } = load('@nestjs-cls/transactional');
+  const database = { module: DatabaseModule, providers: [{ provide: 'db', useValue: client.root }], exports: ['db'] };
+  const plugins = [new ClsPluginTransactional({ imports: [database], adapter })];
+  const run = (propagation: string, work: (tx: any) => Promise<unknown>): Promise<unknown> => {
+    const host = TransactionHost.getInstance();
+    return host.withTransaction(propagation, () => work(host.tx));
+  };
+  return {
+    imports: [load('nestjs-cls').ClsModule.forRoot({ plugins })],
+    transaction: (work) => run('REQUIRED', work),
+    savepoint: (_tx, work) => run('NESTED', work),
+    requireNew: (work) => run('REQUIRES_NEW', work),
+  };
+}
 
 /** What Sequelize needs of a namespace of cls-hooked. */
 function createNamespace(): object {
@@ -272,6 +280,29 @@ export function deliverAfterFailedCommit(statement: string): Promise<void> {
       await Promise.allSettled([client.query(tx, statement)]);
     });
     await Promise.allSettled([first]);
+    await setup.transaction((tx) => addOnce(wallets, tx));
+  });
+}
+
+/** The work is the first locked call, in a savepoint. An error is caught after that savepoint has ended. */
+export function deliverInSavepointBeforeError(): Promise<void> {
+  return run(async (wallets) => {
+    const first = setup.transaction(async (tx) => {
+      await setup.savepoint(tx, (inner) => addOnce(wallets, inner));
+      await Promise.allSettled([client.query(tx, 'SELECT 1 / 0')]);
+    });
+    await Promise.allSettled([first]);
+    await setup.transaction((tx) => addOnce(wallets, tx));
+  });
+}
+
+/** A statement fails after the work, but in a savepoint, so the transaction commits. */
+export function deliverBeforeFailedSavepoint(): Promise<void> {
+  return run(async (wallets) => {
+    await setup.transaction(async (tx) => {
+      await addOnce(wallets, tx);
+      await Promise.allSettled([setup.savepoint(tx, (inner) => client.query(inner, 'SELECT 1 / 0'))]);
+    });
     await setup.transaction((tx) => addOnce(wallets, tx));
   });
 }

@@ -51,10 +51,20 @@ describe('A transaction of TypeORM', () => {
     ['open', 'the commit of a savepoint', { savepoints: 1 }, 'commitTransaction'],
     ['rolled back', 'the release of its runner', {}, 'release'],
     ['open', 'a release of the shared runner of SQLite', { release: async () => undefined }, 'release'],
-    ['committed', 'a COMMIT on a driver without a status', {}, 'commit'],
-    ['rolled back', 'a COMMIT after an error', { databaseConnection: { getTransactionStatus: () => 'E' } }, 'commit'],
+    ['committed', 'a COMMIT on another driver than pg', {}, 'commit'],
   ])('is %s after %s', async (state, _end, members, method) => {
     expect(await stateAfter(Object.assign(new Runner(), members), (runner) => runner[method]())).toBe(state);
+  });
+
+  it('is rolled back if a client of pg gets that answer to its COMMIT', async () => {
+    const connection = new EventEmitter();
+    const query = async (): Promise<void> => {
+      connection.emit('commandComplete', { text: 'ROLLBACK' });
+      connection.emit('readyForQuery', { status: 'I' });
+    };
+    const runner = Object.assign(new Runner(), { databaseConnection: { escapeIdentifier: String, connection }, query });
+    expect(await stateAfter(runner, () => runner.commit())).toBe('rolled back');
+    expect(connection.eventNames()).toEqual([]);
   });
 
   it('is rolled back after a COMMIT that fails, whose error reaches the caller', async () => {
@@ -152,11 +162,26 @@ describe('A transaction of Kysely', () => {
     expect(await stateAfter(createTrx(connection), () => end(connection))).toBe(state);
   });
 
-  it('is rolled back if the server answers its COMMIT in that way', async () => {
-    const connection = { executeQuery: async (_query: object) => ({ rows: [{ command: 'ROLLBACK' }] }) };
-    expect(await stateAfter(createTrx(connection), () => connection.executeQuery({ sql: 'commit' }))).toBe(
-      'rolled back',
-    );
+  it.each([
+    ['rolled back', '25P02'],
+    ['committed', '42601'],
+  ])('is %s after an error, if the server then answers a statement with %s', async (state, code) => {
+    const executeQuery = async ({ sql }: { sql: string }): Promise<void> => {
+      if (sql !== 'commit') throw Object.assign(new Error('It fails.'), { code });
+    };
+    const connection = { executeQuery };
+    const commitAfterError = async (): Promise<void> => {
+      await expect(connection.executeQuery({ sql: 'insert' })).rejects.toThrow('It fails.');
+      await connection.executeQuery({ sql: 'commit' });
+    };
+    expect(await stateAfter(createTrx(connection), commitAfterError)).toBe(state);
+  });
+
+  it('sends no statement of its own without an error', async () => {
+    const sent: string[] = [];
+    const connection = { executeQuery: async ({ sql }: { sql: string }) => sent.push(sql) };
+    await stateAfter(createTrx(connection), () => connection.executeQuery({ sql: 'commit' }));
+    expect(sent).toEqual(['commit']);
   });
 
   it('keeps no key and saves no marker once it refuses its connection', async () => {
@@ -260,6 +285,7 @@ describe('A transaction of Prisma', () => {
   function createTx(stack?: string[], $queryRawUnsafe = succeed, _engine = { transaction: succeed }) {
     const members = {
       _clientVersion: '7.0.0',
+      _activeProvider: 'postgresql',
       _engine,
       _createPrismaPromise: (run: (transaction: object) => unknown) => run({ id: 'a' }),
       $queryRawUnsafe,
@@ -284,6 +310,15 @@ describe('A transaction of Prisma', () => {
   ])('of version 6 is %s if a statement fails with %s', async (state, code) => {
     const tx = createTx(undefined, () => Promise.reject(Object.assign(new Error('It fails.'), { code })));
     expect(stateOf(await watchOf(tx))).toBe(state);
+  });
+
+  it.each([
+    ['rolled back', 'with', true],
+    ['committed', 'without', false],
+  ])('is %s %s work that waits for it, because only then the server is asked', async (state, _word, hasWork) => {
+    const tx = createTx(['outer'], () => Promise.reject(Object.assign(new Error('It fails.'), { code: '25P02' })));
+    if (hasWork) (await watchOf(tx)).workEnded();
+    expect(await stateAfter(tx, () => tx.send('commit'))).toBe(state);
   });
 
   it('is the same for all of its calls', async () => {

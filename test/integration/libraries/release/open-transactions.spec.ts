@@ -52,21 +52,29 @@ function testLibrary(versions: string, library: string, kind: Parameters<typeof 
       await programs('deliverBeforeSavepoint');
       expect(await readCounter()).toBe(1);
     });
+
+    it('does not repeat such work after an error in a later savepoint', async () => {
+      await programs('deliverBeforeFailedSavepoint');
+      expect(await readCounter()).toBe(1);
+    });
+
+    it('repeats such work of a savepoint after a caught error outside of it', async () => {
+      await programs('deliverInSavepointBeforeError');
+      expect(await readCounter()).toBe(1);
+    });
   }
 
-  if (versions !== 'versions/previous') {
+  it('repeats such work if a caught error turns the commit into a rollback', async () => {
+    await programs('deliverAfterFailedCommit', 'SELECT 1 / 0');
+    expect(await readCounter()).toBe(1);
+  });
+
+  // After a failed commit, Prisma 6 can't close its pool, also without a lock.
+  if (versions !== 'versions/previous' || library !== 'Prisma') {
     it('repeats such work if the commit fails', async () => {
       await programs('deliverAfterFailedCommit', 'INSERT INTO seats VALUES (1), (1)');
       expect(await readCounter()).toBe(1);
     });
-
-    // MikroORM and Prisma report such a commit of their own transaction as a success.
-    if (kind === 'fencedTransaction' || !['MikroORM', 'Prisma'].includes(library)) {
-      it('repeats such work if a caught error turns the commit into a rollback', async () => {
-        await programs('deliverAfterFailedCommit', 'SELECT 1 / 0');
-        expect(await readCounter()).toBe(1);
-      });
-    }
   }
 
   it('frees the key of a method that ends or begins after the commit', async () => {
@@ -130,6 +138,9 @@ describe.each(allIfThorough(['versions/current', 'versions/previous', 'latest'])
     if (versions !== 'versions/previous') {
       describe('the current transaction of @nestjs-cls/transactional', () =>
         testLibrary(versions, 'TypeORM', '@nestjs-cls/transactional'));
+
+      describe('the current transaction of @nestjs-cls/transactional with Prisma', () =>
+        testLibrary(versions, 'Prisma', '@nestjs-cls/transactional with Prisma'));
     }
   },
 );
