@@ -27,10 +27,12 @@ const clsTransactionHost: Hook = {
           }
           setTx(tx);
         };
-        const workAndCheck = async (...args: unknown[]): Promise<unknown> => {
-          const result: unknown = await work(...args);
-          if (begun) await endIfPrismaIsAborted(providedTransactions.get(begun)!, begun);
-          return result;
+        const check = (hasSucceeded: boolean): unknown =>
+          hasSucceeded && begun && endIfPrismaIsAborted(providedTransactions.get(begun)!, begun);
+        // A synchronous transaction must get the result or the error at once. Otherwise, it commits failed work.
+        const workAndCheck = (...args: unknown[]): unknown => {
+          const result = work(...args);
+          return typeof result?.then === 'function' ? after(result, check) : result;
         };
         return call([options, outerTx ? work : workAndCheck, setAndRegister, outerTx]);
       };

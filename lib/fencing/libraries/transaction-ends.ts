@@ -42,10 +42,10 @@ function interceptUntilEnd(target: object, watch: TransactionWatch, interceptors
 }
 
 /** Delays a result until `react` has ended, so that the keys are free when the caller learns of its commit. */
-export function after<T>(result: PromiseLike<T>, react: (hasSucceeded: boolean) => unknown): Promise<T> {
+export function after<T>(result: PromiseLike<T>, react: (hasSucceeded: boolean, value?: T) => unknown): Promise<T> {
   return Promise.resolve(result).then(
     async (value) => {
-      await react(true);
+      await react(true, value);
       return value;
     },
     async (error: unknown) => {
@@ -70,6 +70,11 @@ function readMessagesOfPg(watch: TransactionWatch, client: any): void {
   });
   for (const [event, listener] of listeners) messages.on(event, listener);
   watch.onEnd(() => listeners.forEach(([event, listener]) => messages.off(event, listener)));
+}
+
+/** The native client of pg shows no messages, but a recent one has the status of the transaction. */
+function isNativePgAborted(client: any): boolean {
+  return client?.native?.getTransactionStatus?.() === 'E';
 }
 
 /** If a library hides its client, only a statement before the commit shows that PostgreSQL will roll back. */
@@ -103,7 +108,11 @@ function readStatements(watch: TransactionWatch, connection?: unknown): Intercep
       return call(args);
     }
     readMessagesOfPg(watch, connection);
-    return endsWith(watch, end[1] !== undefined)(call, args);
+    const commits = end[1] !== undefined && !isNativePgAborted(connection);
+    // A recent Kysely passes the answer on. It also shows an error in a stream, or from before the first locked call.
+    return after(call(args), (hasSucceeded, result: any) =>
+      watch.end(commits && hasSucceeded && result?.rows?.[0]?.command !== 'ROLLBACK'),
+    );
   };
 }
 
@@ -255,9 +264,9 @@ export function watchSequelize(transaction: any): TransactionWatch {
     watch.onEnd(intercept(transaction.connection, forMethods(['query', 'execute', 'run', 'execSql'], countWrite)));
     intercept(transaction, {
       commit(call, args) {
-        commits = true;
+        commits = !isNativePgAborted(transaction.connection);
         readMessagesOfPg(watch, transaction.connection);
-        return endsWith(watch, true)(call, args);
+        return endsWith(watch, commits)(call, args);
       },
       rollback: endsWith(watch, false),
       // The hooks of `afterCommit` can ask for a kept key. Without `forceCleanup`, this also follows a failed commit.

@@ -207,3 +207,40 @@ describe('A transaction of @nestjs-cls/transactional whose callback is repeated,
     expect(work).toHaveBeenCalledTimes(2);
   });
 });
+
+describe('A synchronous transaction of @nestjs-cls/transactional, as on better-sqlite3', () => {
+  class TransactionHost {
+    end: string | undefined;
+    readonly _options = {
+      wrapWithTransaction: async (_options: object, work: () => unknown, setTx: (tx: object) => void) => {
+        setTx({});
+        this.end = 'rollback';
+        const result = work();
+        this.end = result instanceof Promise ? 'commit before the result' : 'commit';
+        return result;
+      },
+    };
+
+    withoutTransaction(): void {}
+
+    isTransactionActive(): void {}
+  }
+
+  async function endAfter(work: () => unknown): Promise<string | undefined> {
+    const host = new TransactionHost();
+    createProviderSearch([host]);
+    await host._options.wrapWithTransaction({}, work, () => undefined).catch(idle);
+    return host.end;
+  }
+
+  it('gets the result of its callback at once', async () => {
+    expect(await endAfter(() => 1)).toBe('commit');
+  });
+
+  it('is rolled back if its callback throws', async () => {
+    const refuse = (): never => {
+      throw new Error('The balance is too low.');
+    };
+    expect(await endAfter(refuse)).toBe('rollback');
+  });
+});

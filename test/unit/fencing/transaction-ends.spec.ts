@@ -12,6 +12,7 @@ import { FakeTransaction } from '../../integration/nest/fake-transaction.js';
 const FAILURE = new Error('The connection is lost.');
 const succeed = async (..._args: unknown[]): Promise<unknown> => undefined;
 const fail = (): Promise<never> => Promise.reject(FAILURE);
+const nativeClient = (status: string): object => ({ native: { getTransactionStatus: () => status } });
 
 const watchOf = async (tx: object): Promise<TransactionWatch> => (await readTransaction(tx)!.watch!())!;
 const stateOf = (watch: TransactionWatch): string =>
@@ -52,6 +53,8 @@ describe('A transaction of TypeORM', () => {
     ['rolled back', 'the release of its runner', {}, 'release'],
     ['open', 'a release of the shared runner of SQLite', { release: async () => undefined }, 'release'],
     ['committed', 'a COMMIT on another driver than pg', {}, 'commit'],
+    ['committed', 'a COMMIT on pg-native', { databaseConnection: nativeClient('T') }, 'commit'],
+    ['rolled back', 'an error and a COMMIT on pg-native', { databaseConnection: nativeClient('E') }, 'commit'],
   ])('is %s after %s', async (state, _end, members, method) => {
     expect(await stateAfter(Object.assign(new Runner(), members), (runner) => runner[method]())).toBe(state);
   });
@@ -175,6 +178,13 @@ describe('A transaction of Kysely', () => {
       await connection.executeQuery({ sql: 'commit' });
     };
     expect(await stateAfter(createTrx(connection), commitAfterError)).toBe(state);
+  });
+
+  it('is rolled back if the server answers its COMMIT in that way, as after an error in a stream', async () => {
+    const connection = { executeQuery: async (_query: object) => ({ rows: [{ command: 'ROLLBACK' }] }) };
+    expect(await stateAfter(createTrx(connection), () => connection.executeQuery({ sql: 'commit' }))).toBe(
+      'rolled back',
+    );
   });
 
   it('sends no statement of its own without an error', async () => {
