@@ -2,6 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { scheduleIdOf, type JobRecord } from '../../../../lib/jobs/record/job-record.js';
 import { MOST_OPEN_SPANS, givenUp, spansResolved } from '../../../../lib/jobs/record/given-up-times.js';
 import type { OpenSpan } from '../../../../lib/jobs/record/ledger.js';
+import { outcomeOf } from '../../../../lib/jobs/record/past-runs.js';
 import { contains, spanAt, type Span } from '../../../../lib/jobs/record/span.js';
 import { merge } from '../../../../lib/jobs/record/record-merge.js';
 import { decodeRecord, encodeSideLog } from '../../../../lib/jobs/storage/record-format.js';
@@ -138,5 +139,33 @@ describe('The spans of a ledger', () => {
   ])('are the same in each order of two copies: %s', (_, winner, loser) => {
     expect(merge(withOpen(winner), [withOpen(loser)], NOW).ledger!.open).toEqual([winner]);
     expect(merge(withOpen(loser), [withOpen(winner)], NOW).ledger!.open).toEqual([winner]);
+  });
+});
+
+describe('A time that is given up', () => {
+  const id = scheduleIdOf(DAILY);
+
+  it('is closed by the removal of its job, also in an old copy', () => {
+    expect(isOpen(merge(fail(record(), 0), [{ forgottenAt: T + DAY }], NOW), 0)).toBe(false);
+  });
+
+  it.each([
+    ['missed', false],
+    ['failed', true],
+  ] as const)('as %s stays open after a completion that can be that of another key: %s', (result, staysOpen) => {
+    const ledger = { open: [{ ...spanOf(0), schedule: id, result, executions: 0 }], closed: [] };
+    const outcomes = { keptFrom: 0, spans: [{ ...spanOf(0), outcome: 'done' }], severalKeysUntil: T } as const;
+    expect(isOpen(merge(record({ ledger }), [{ outcomes }], NOW), 0)).toBe(staysOpen);
+  });
+
+  it('never lies in a pause', () => {
+    const pause = { at: T + 3 * DAY, by: 'operator', since: T + DAY + 1, until: T + 3 * DAY - 1 };
+    const job = givenUp(record({ pause }), [{ ...spanOf(0, 4), schedule: id }], DAILY, NOW);
+    expect(days(5).filter((day) => isOpen(job, day))).toEqual([0, 1, 3, 4]);
+  });
+
+  it('is resolved together with other times that are not done', () => {
+    const job = spansResolved(fail(record(), 0), [spanOf(0)], [spanOf(2)], NOW);
+    expect([outcomeOf(job, T), outcomeOf(job, T + 2 * DAY)]).toEqual(['resolved', 'resolved']);
   });
 });

@@ -4,13 +4,13 @@ import { scheduleIdOf, type JobRecord } from '../../../../lib/jobs/record/job-re
 import { contains, spanAt } from '../../../../lib/jobs/record/span.js';
 import { mergeOutcomes, overlay } from '../../../../lib/jobs/record/outcome-merge.js';
 import { Scopes } from '../../../../lib/jobs/record/outcome-scopes.js';
-import { withOutcomes, withTidyOutcomes } from '../../../../lib/jobs/record/outcome-transitions.js';
-import { isNotDone, OUTCOMES, type OutcomeSpan } from '../../../../lib/jobs/record/outcomes.js';
-import { outcomeOf } from '../../../../lib/jobs/record/past-runs.js';
+import { withCompletedTimes, withOutcomes, withTidyOutcomes } from '../../../../lib/jobs/record/outcome-transitions.js';
+import { isNotDone, MOST_OUTCOME_SPANS, OUTCOMES, type OutcomeSpan } from '../../../../lib/jobs/record/outcomes.js';
+import { hasProblem, outcomeOf } from '../../../../lib/jobs/record/past-runs.js';
 import { merge } from '../../../../lib/jobs/record/record-merge.js';
 import { decodeRecord, encodeRecord } from '../../../../lib/jobs/storage/record-format.js';
 import { IS_THOROUGH } from '../../../support/thorough.mjs';
-import { DAILY, DAY, record, schedule, SECOND, T } from '../record-fixtures.js';
+import { after, DAILY, DAY, entry, HOUR, record, schedule, SECOND, T } from '../record-fixtures.js';
 
 /** They share some of their times. */
 const SCHEDULES = [
@@ -174,5 +174,53 @@ describe('The outcomes of a job', () => {
     const outcomes = { keptFrom: 5, spans: [span, { first: 10, last: 12, outcome: 'done', scope: 'a+b' } as const] };
     const copies = decodeRecord(encodeRecord(record({ outcomes }))).flatMap((part) => part.outcomes ?? []);
     expect(mergeOutcomes(copies, 0, scopes)).toEqual(outcomes);
+  });
+});
+
+describe('A time that is not done', () => {
+  const NOW = T + 100 * DAY;
+  const failureAt = (time: number) => ({ ...spanAt(time), outcome: 'failed', schedule: scheduleIdOf(DAILY) }) as const;
+  const FAILED = after([], { settledBefore: T + DAY, outcomes: { keptFrom: 0, spans: [failureAt(T)] } });
+
+  it('is completed by a run that only the history has', () => {
+    expect(outcomeOf(withCompletedTimes(FAILED, [T], NOW), T)).toBe('done');
+  });
+
+  it('is completed by a run that is stored late, but not by the end of a loop, whose calls can have failed', () => {
+    const done = entry('done');
+    expect(outcomeOf(merge(FAILED, [{ times: [done] }], NOW), T)).toBe('done');
+    expect(outcomeOf(merge(FAILED, [{ times: [{ ...done, type: 'loop' } as typeof done] }], NOW), T)).toBe('failed');
+  });
+
+  it('does not return with an old copy after its completion has left the list', () => {
+    const later = Array.from({ length: MOST_OUTCOME_SPANS }, (_, index) => failureAt(T + (index + 1) * DAY));
+    const full = withOutcomes(FAILED, [{ ...spanAt(T), outcome: 'done' }, ...later], NOW);
+    const resolved = withOutcomes(full, [{ first: T + DAY, last: NOW, outcome: 'resolved' }], NOW);
+    expect(outcomeOf(merge(resolved, [FAILED], NOW), T)).toBe('unknown');
+  });
+
+  it('stays on the list between two completed times of another schedule', () => {
+    const own = { ...DAILY, text: '0 0 * * *' };
+    const spans = [T, T + DAY].map((time) => ({ ...spanAt(time), outcome: 'done' }) as const);
+    const open = [{ ...spanAt(T + HOUR), schedule: 'other', result: 'failed', executions: 1, count: 1 }] as const;
+    const job = record({
+      schedules: [schedule({ text: own.text })],
+      outcomes: { keptFrom: 0, spans },
+      ledger: { open, closed: [] },
+    });
+    expect(hasProblem(withTidyOutcomes(job, own, NOW), T + HOUR)).toBe(true);
+  });
+});
+
+describe('A schedule whose text is unreadable', () => {
+  const unreadable = new Scopes([DAILY]);
+
+  it('can have any time', () => {
+    expect(unreadable.isUnscheduled(T + 1)).toBe(false);
+  });
+
+  it('joins no completed spans', () => {
+    const doneAt = (time: number) => ({ ...spanAt(time), outcome: 'done', scope: scheduleIdOf(DAILY) }) as const;
+    expect(unreadable.findCommonScope(doneAt(T), doneAt(T + 2 * DAY))).toBeUndefined();
   });
 });

@@ -2,8 +2,9 @@ import { describe, expect, it } from '@jest/globals';
 import { MOST_REQUESTS, type RequestedRun } from '../../../../lib/jobs/record/job-record.js';
 import { forgotten } from '../../../../lib/jobs/record/job-transitions.js';
 import { merge } from '../../../../lib/jobs/record/record-merge.js';
-import { findDisplacedRequest, requested } from '../../../../lib/jobs/record/requested-runs.js';
+import { findDisplacedRequest, findRunningTimes, isFailedExtraRun, requested } from '../../../../lib/jobs/record/requested-runs.js';
 import { findRunningSince } from '../../../../lib/jobs/record/run-durations.js';
+import { spanAt } from '../../../../lib/jobs/record/span.js';
 import { after, DAY, entry, HOUR, record, T } from '../record-fixtures.js';
 
 const NOW = T + HOUR;
@@ -38,6 +39,34 @@ describe('A request for an earlier time', () => {
     const job = after([entry('running', { at: NOW })]);
     expect(findRunningSince(job)).toBe(NOW);
     expect(findRunningSince({ ...job, requests: [requestFor(1, 'running')] })).toBe(T);
+  });
+
+  it('counts as running only while it runs, like a regular run', () => {
+    const job = after([entry('done', { time: T - DAY }), entry('running')], {
+      requests: [requestFor(2, 'running'), requestFor(3, 'waiting')],
+    });
+    expect(findRunningTimes(job)).toEqual([T, T - 2 * DAY]);
+  });
+
+  it.each([
+    ['waiting', false],
+    ['running', false],
+    ['failed', true],
+    ['lost', true],
+  ] as const)('that is %s for a completed time is a failed extra run: %s', (state, isFailed) => {
+    expect(isFailedExtraRun(after([entry('done')]), requestFor(0, state))).toBe(isFailed);
+  });
+
+  it.each(['running', 'failed', 'done'] as const)('that is %s does not wait again because of an old copy', (state) => {
+    const [old, current] = [requestFor(1, 'waiting'), requestFor(1, state)].map((each) => record({ requests: [each] }));
+    expect(merge(old!, [current!], NOW).requests).toMatchObject([{ state }]);
+    expect(merge(current!, [old!], NOW).requests).toMatchObject([{ state }]);
+  });
+
+  it('with `ifIncomplete` ends when the completion of its time is stored', () => {
+    const outcomes = { keptFrom: 0, spans: [{ ...spanAt(T - DAY), outcome: 'done' }] } as const;
+    const job = requested(after([]), T - DAY, NOW, true);
+    expect(merge(job, [{ outcomes }], NOW).requests).toMatchObject([{ state: 'done' }]);
   });
 
   it('has the same order of simultaneous requests on all instances', () => {

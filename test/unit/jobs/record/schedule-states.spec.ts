@@ -5,6 +5,7 @@ import { observed, reached } from '../../../../lib/jobs/record/registration.js';
 import {
   findOtherInCharge,
   isScheduledTime,
+  latestTimeOf,
   standingOf,
   withStoredSpelling,
 } from '../../../../lib/jobs/record/schedule-states.js';
@@ -247,4 +248,12 @@ it.each([
   const schedules = [schedule(ownChanges), schedule({ text: 'midnight', ...otherChanges })];
   expect(withStoredSpelling(record({ schedules }), own).text).toBe('midnight');
   expect(withStoredSpelling(record({ schedules: schedules.toReversed() }), own).text).toBe('midnight');
+});
+
+it.each([
+  ['the last one of its schedule', T - DAY, T],
+  ['that of a run which a change of the clocks has moved', T + MINUTE, T + MINUTE],
+  ['never that of a run in the future', T + DAY, T],
+])('The latest time of a job is %s', (_, lastRun, latest) => {
+  expect(latestTimeOf(record({ schedules: [schedule({ text: '0 0 * * *', lastRun })] }), T + HOUR)).toBe(latest);
 });

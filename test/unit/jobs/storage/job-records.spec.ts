@@ -94,6 +94,37 @@ describe('The stored record of a job', () => {
     expect(appendAllToLog.mock.calls[0]![1].length).toBeGreaterThan(2);
   });
 
+  it('replaces its own entries in each of several writes without a read', async () => {
+    const replace = jest.spyOn(store.logArchive, 'replace');
+    for (const openRuns of [2, 1, 0]) {
+      records.change(label, () => record({ ledger: ledgerWith(openRuns), success: { at: T - openRuns } }));
+      await records.save(label);
+    }
+    expect([...(await store.readLogs()).values()].map((entries) => entries.length)).toEqual([1, 1]);
+    // The list of entries to remove must not grow with each write.
+    expect(JSON.stringify(replace.mock.calls.at(-1))).not.toContain(String(T - 2));
+    expect(JSON.stringify(replace.mock.calls.at(-2))).not.toContain(String(T - 3 * DAY));
+  });
+
+  it('keeps an open range retry for as long as possible', async () => {
+    const rangeRetries = [{ first: T - 5 * DAY, last: T - DAY, schedule: scheduleIdOf(DAILY), requestedAt: T }];
+    await save({ rangeRetries });
+    expect((await storedRecord())?.rangeRetries).toEqual(rangeRetries);
+    expect(await logsAfter(360)).toBe(1);
+  });
+
+  it('is read with its ledger by an instance that does not know the job yet', async () => {
+    await save({ ledger: ledgerWith(1) });
+    const other = newInstance();
+    await other.read([other.of(label)]);
+    expect(other.of(label).record.ledger?.open).toEqual(ledgerWith(1).open);
+  });
+
+  it('is not written while nothing is known about the job', async () => {
+    await records.save(label);
+    expect(await logsAfter(0)).toBe(0);
+  });
+
   it('replaces the earlier entries of its ledger', async () => {
     await save({ ledger: ledgerWith(2) });
     const entries = [...(await store.readLogs()).values()].flat();

@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import type { JobRecord } from '../../../../lib/jobs/record/job-record.js';
 import { outcomeOf } from '../../../../lib/jobs/record/past-runs.js';
 import { reconcile, type LocalCopy, type RecordRead } from '../../../../lib/jobs/storage/record-reconciliation.js';
-import { after, DAY, days, entry, HOUR, T } from '../record-fixtures.js';
+import { after, DAY, days, entry, HOUR, schedule, T } from '../record-fixtures.js';
 
 /** This time has passed since the last read. */
 const UNSEEN = T + DAY;
@@ -57,5 +57,21 @@ describe('reconcile', () => {
   ])('doubts a missed time only before a run that could not read the record: %s', (unreadBefore, outcome) => {
     const { record } = reconcile({ ...LOCAL, unreadBefore }, readOf(writtenAt(T)), NOW);
     expect(outcomeOf(record, T)).toBe(outcome);
+  });
+});
+
+describe('A record that another instance has written since the last read', () => {
+  const ANEW = schedule({ since: T + HOUR, knownSince: T + HOUR, seenAt: T + HOUR });
+  const other = (changes = {}) => schedule({ text: 'other', ...changes });
+
+  it.each<[string, Partial<JobRecord>, string | undefined]>([
+    ['has only a new registration', { schedules: [ANEW] }, 'data loss'],
+    ['also has a schedule that is marked as lost', { schedules: [ANEW, other({ seenAt: 0 })] }, 'data loss'],
+    ['also has an earlier registration', { schedules: [ANEW, other()] }, undefined],
+    ['follows the removal of the job', { schedules: [ANEW], forgottenAt: T + 1 }, undefined],
+    ['follows a pause', { schedules: [{ ...ANEW, knownSince: T - DAY }] }, undefined],
+    ['has a registration from a wrong clock', { schedules: [{ ...ANEW, knownSince: NOW + DAY }] }, undefined],
+  ])('shows a loss only if that instance has found nothing: it %s', (_, changes, fault) => {
+    expect(reconcile(LOCAL, readOf(writtenAt(T + HOUR, after([], changes))), NOW).fault).toBe(fault);
   });
 });
