@@ -164,6 +164,11 @@ describe('A time that is given up', () => {
     expect(days(5).filter((day) => isOpen(job, day))).toEqual([0, 1, 3, 4]);
   });
 
+  it('keeps its failure if the times around it are given up as missed', () => {
+    const job = givenUp(fail(record(), 2), [{ ...spanOf(0, 4), schedule: id }], DAILY, NOW);
+    expect(job.ledger!.open.map(({ result }) => result)).toEqual(['missed', 'failed', 'missed']);
+  });
+
   it('is resolved together with other times that are not done', () => {
     const job = spansResolved(fail(record(), 0), [spanOf(0)], [spanOf(2)], NOW);
     expect([outcomeOf(job, T), outcomeOf(job, T + 2 * DAY)]).toEqual(['resolved', 'resolved']);

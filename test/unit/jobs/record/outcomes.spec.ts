@@ -199,6 +199,11 @@ describe('A time that is not done', () => {
     expect(outcomeOf(merge(resolved, [FAILED], NOW), T)).toBe('unknown');
   });
 
+  it('enters the list also if a later outcome was stored first', () => {
+    const later = withOutcomes(after([]), [failureAt(T + DAY)], NOW);
+    expect(outcomeOf(merge(later, [FAILED], NOW), T)).toBe('failed');
+  });
+
   it('stays on the list between two completed times of another schedule', () => {
     const own = { ...DAILY, text: '0 0 * * *' };
     const spans = [T, T + DAY].map((time) => ({ ...spanAt(time), outcome: 'done' }) as const);

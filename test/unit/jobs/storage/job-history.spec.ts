@@ -169,6 +169,21 @@ describe('LockManager.jobs', () => {
     expect(await locks.jobs()).toMatchObject([{ runs: [{ result: 'lost' }, { result: 'lost' }] }]);
   });
 
+  it('reports a run as lost if its process has taken the key again since', async () => {
+    const { runtime, locks, event, record } = setUp();
+    const { fencingToken: token } = await locks.acquire('key', { ttl: '30s', autoRenew: false });
+    await record('job', 'running', event({ token, pod: podName(), pid: process.pid }));
+    await runtime.advance(30_000);
+    await locks.acquire('key');
+    expect(await locks.jobs()).toMatchObject([{ runs: [{ result: 'lost' }] }]);
+  });
+
+  it('takes no run for lost if the store is unable to inspect its key', async () => {
+    const { locks, event, record } = setUp((memory) => withMethods(memory, { inspect: undefined }));
+    await record('job', 'running', event({ token: 1 }));
+    expect(await locks.jobs()).toMatchObject([{ runs: [{ result: 'running' }] }]);
+  });
+
   it('does not report a job as overdue because the clock of this instance is ahead', async () => {
     const { runtime, locks, event, record } = setUp((memory) =>
       withMethods(memory, { clockCorrection: () => -3 * HOUR_MS }),

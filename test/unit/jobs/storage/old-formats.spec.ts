@@ -63,6 +63,14 @@ describe('An event without an id', () => {
     expect(findMissingIds([identity, ...JOBS]).get(identity)).toBe(id);
   });
 
+  it('is listed once, under the job that has continued it', async () => {
+    const logs = new Map([
+      [recordLogOf(record().label.id), encodeRecord(record())],
+      ['Billing.bill done', [JSON.stringify({ at: T, schedule: 'daily', run: RUN })]],
+    ]);
+    expect(await readJobs(logs, () => [], NOW)).toMatchObject([{ events: [{ type: 'done' }] }]);
+  });
+
   it('and without a key follows the runs of its name to a renamed job', () => {
     const registration = { name: 'former', schedule: 'daily' };
     const run = { ...registration, run: { ...RUN, key: 'us' } };
