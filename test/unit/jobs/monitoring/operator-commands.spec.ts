@@ -85,6 +85,11 @@ describe('retryJob', () => {
     expect([repeated!.state, repeated!.ifIncomplete]).toEqual(['waiting', ifIncomplete]);
   });
 
+  it('does not take an earlier request that was resolved for the shown run', async () => {
+    await store(request(T - DAY, 'resolved'));
+    expect(await world.operator.retryJob(NAME, new Date(T - DAY))).toBe(false);
+  });
+
   it('starts the first run of a range that was given up', async () => {
     await store({ ledger: { open: [{ ...EARLIER, result: 'missed', executions: 0 }], closed: [] } });
     expect(await world.operator.retryJob(NAME, new Date(EARLIER.first))).toBe(true);

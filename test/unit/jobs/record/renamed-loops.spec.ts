@@ -73,7 +73,11 @@ describe('The record of a loop is hidden as that of a renamed one', () => {
       { ...loop('old', ALL), times: [entry('missed', { time: T - DAY })], pause },
       successor(),
     ],
-    ['also with a given-up time that its successor has had', { ...old, ledger: { open: [span(T)], closed: [] } }, successor()],
+    [
+      'also with a given-up time that its successor has had',
+      { ...old, ledger: { open: [span(T)], closed: [] } },
+      successor(),
+    ],
     ['also after a downtime', old, successor({ knownSince: T + DAY })],
     ['also after a failure that the later run covers', { ...old, times: [failure] }, successor()],
   ])('%s', (_, job, other) => {

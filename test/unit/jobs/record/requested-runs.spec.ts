@@ -2,7 +2,12 @@ import { describe, expect, it } from '@jest/globals';
 import { MOST_REQUESTS, type RequestedRun } from '../../../../lib/jobs/record/job-record.js';
 import { forgotten } from '../../../../lib/jobs/record/job-transitions.js';
 import { merge } from '../../../../lib/jobs/record/record-merge.js';
-import { findDisplacedRequest, findRunningTimes, isFailedExtraRun, requested } from '../../../../lib/jobs/record/requested-runs.js';
+import {
+  findDisplacedRequest,
+  findRunningTimes,
+  isFailedExtraRun,
+  requested,
+} from '../../../../lib/jobs/record/requested-runs.js';
 import { findRunningSince } from '../../../../lib/jobs/record/run-durations.js';
 import { spanAt } from '../../../../lib/jobs/record/span.js';
 import { after, DAY, entry, HOUR, record, T } from '../record-fixtures.js';

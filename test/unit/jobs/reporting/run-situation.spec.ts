@@ -62,7 +62,10 @@ describe('An operator is advised to retry only what nothing else starts, and wha
 });
 
 describe('The status of a job', () => {
-  const OVERDUE = { schedules: [schedule({ nextAt: T + DAY, overdueAt: T })], success: { at: T - 2 * DAY, overdueAt: T } };
+  const OVERDUE = {
+    schedules: [schedule({ nextAt: T + DAY, overdueAt: T })],
+    success: { at: T - 2 * DAY, overdueAt: T },
+  };
   const RESOLVED = { decision: { kind: 'resolved', time: T, afterToken: 10, at: now } } as const;
 
   it('is overdue after a failure, until an operator resolves that', () => {

@@ -178,6 +178,15 @@ describe('LockManager.jobs', () => {
     expect(await locks.jobs()).toMatchObject([{ runs: [{ result: 'lost' }] }]);
   });
 
+  it('looks at the key of each run, although a later run has another one', async () => {
+    const { runtime, locks, event, record } = setUp();
+    const { fencingToken: token } = await locks.acquire('key');
+    await record('job', 'running', event({ token }));
+    await runtime.advance(1000);
+    await record('job', 'done', event({ token: token + 1, key: 'later key' }));
+    expect(await locks.jobs()).toMatchObject([{ runs: [{ result: 'done' }, { result: 'running' }] }]);
+  });
+
   it('takes no run for lost if the store is unable to inspect its key', async () => {
     const { locks, event, record } = setUp((memory) => withMethods(memory, { inspect: undefined }));
     await record('job', 'running', event({ token: 1 }));

@@ -83,7 +83,9 @@ describe('An event without a variant', () => {
   const [eu, us, keyless] = [trace({ key: 'eu' }), trace({ key: 'us' }), trace({})];
 
   it('belongs to the loop with its schedule', () => {
-    expect(findEventsOfVariant([us, trace({ schedule: 'hourly' })], [trace({ mode: 'called', key: 'eu' })])).toEqual([us]);
+    expect(findEventsOfVariant([us, trace({ schedule: 'hourly' })], [trace({ mode: 'called', key: 'eu' })])).toEqual([
+      us,
+    ]);
   });
 
   it('belongs to the method with its key, and without a key only if no other key has run', () => {
