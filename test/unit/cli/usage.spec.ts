@@ -35,6 +35,11 @@ describe('parseArguments', () => {
     });
   });
 
+  it('accepts a Redis that evicts keys only on request', () => {
+    expect(parse('run a -- tool')).toMatchObject({ allowEviction: false });
+    expect(parse('run a --allow-eviction -- tool')).toMatchObject({ allowEviction: true });
+  });
+
   it('passes the arguments after -- to the command', () => {
     expect(parse('run a -- tool --help')).toMatchObject({ program: ['tool', '--help'] });
   });
@@ -76,6 +81,7 @@ describe('parseArguments', () => {
     ['run -- tool', 'takes one key'],
     ['jobs a b', 'the name of one job'],
     ['jobs --forget', 'the name of one job'],
+    ['jobs a --retry --resolve', 'give only one of'],
     ['ls -- tool', 'takes no key'],
     ['release a -- b', 'takes one key'],
     ['release -- -1 --yes', 'takes one key'],

@@ -52,6 +52,7 @@ describe('The advised action for a job', () => {
     ['a job that runs again within minutes', { ...failed(), isFrequent: true }],
     ['an overdue job that this instance has', { ...HEALTHY, overdue: true, hasJob: true }],
     ['a time that was skipped for a successful run', failed({ result: 'skipped', harmless: true })],
+    ['a requested retry of an overdue job', failed({ retry: 'requested' }, { ...HEALTHY, overdue: true })],
     ['a delayed run', failed({ retry: 'delayed' })],
     [
       'a run that has not ended',

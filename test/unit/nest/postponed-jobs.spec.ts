@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Processor, WorkerHost } from '@nestjs/bullmq';
 import { Test } from '@nestjs/testing';
-import { DistributedLockModule, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
+import { DistributedLockModule, LockBusyError, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
 import { withLocks } from 'nestjs-fenced-lock/testing';
 import type { QueueJob } from '../../../lib/nest/calls/postponed-job.js';
 import { PostponedJobs } from '../../../lib/nest/calls/postponed-jobs.js';
@@ -118,6 +118,19 @@ describe("A job with `onBusy: 'postpone'`", () => {
     await runtime.advance(60_000);
     expect(processed.outcome).toMatchObject({ error: { name } });
     expect(moveToDelayed).toHaveBeenCalledTimes(delays);
+  });
+
+  it('fails for a refusal that other code throws, because it could return without end', async () => {
+    const refusal = new LockBusyError('elsewhere', undefined, 0);
+    @Processor('mails')
+    class Mails extends WorkerHost {
+      @WithLock('mail', { onBusy: 'postpone' })
+      async process(_job: unknown): Promise<void> {
+        throw refusal;
+      }
+    }
+    const job = { token: 't', attemptsStarted: 1, attemptsMade: 0, moveToDelayed: async () => undefined };
+    await expect(withLocks(new Mails(), manualLocks().locks).process(job)).rejects.toBe(refusal);
   });
 });
 

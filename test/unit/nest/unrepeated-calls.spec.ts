@@ -1,5 +1,6 @@
-import { describe, expect, it } from '@jest/globals';
-import { Injectable, type Type } from '@nestjs/common';
+import { describe, expect, it, jest } from '@jest/globals';
+import { OnQueueCompleted } from '@nestjs/bull';
+import { Injectable, Logger, type Type } from '@nestjs/common';
 import { CommandHandler, CqrsModule, EventBus, EventsHandler, ofType, Saga } from '@nestjs/cqrs';
 import { EventEmitter2, EventEmitterModule, OnEvent } from '@nestjs/event-emitter';
 import { Test } from '@nestjs/testing';
@@ -16,7 +17,7 @@ import { FaultyStore, LockingTestingModule, ManualRuntime, withLocks } from 'nes
 import { map, type Observable } from 'rxjs';
 import { eventually } from '../../support/eventually.js';
 import { FakeTransaction } from '../../integration/nest/fake-transaction.js';
-import { watch } from '../../support/locks/manual-locks.js';
+import { manualLocks, watch } from '../../support/locks/manual-locks.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 
 const TTL_MS = 30_000;
@@ -208,6 +209,31 @@ describe('A listener', () => {
     expect(handled).toEqual([1]);
   });
 
+  it('waits for longer than a ttl if its event has values that are no objects', async () => {
+    const { emitter, clock, release, handled, errors } = await start('Listener');
+    emitter.emit('ordered', new Ordered(1), 'express', null);
+    await clock.advance(LONG_MS);
+    await release();
+    expect([handled, errors]).toEqual([[1], []]);
+  });
+
+  it('whose promise nobody reads logs a lock error, and rejects only with the errors of its work', async () => {
+    using logged = jest.spyOn(Logger.prototype, 'error').mockReturnValue();
+    class Bills {
+      @OnQueueCompleted()
+      @WithLock('customer', { onBusy: 'throw' })
+      async bill(): Promise<void> {
+        throw new RangeError();
+      }
+    }
+    const { locks } = manualLocks();
+    const bills = withLocks(new Bills(), locks);
+    await expect(bills.bill()).rejects.toThrow(RangeError);
+    await locks.acquire('customer');
+    await expect(bills.bill()).resolves.toBeUndefined();
+    expect(logged.mock.calls).toEqual([[expect.stringContaining('Bills.bill')]]);
+  });
+
   it('logs and counts each event beyond `maxWaiting`', async () => {
     const { send, clock, release, handled, errors } = await start('Listener', { maxWaiting: 2 });
     for (const id of [1, 2, 3, 4, 5]) send(id);
@@ -259,10 +285,12 @@ describe('A listener', () => {
   });
 
   it.each([
-    ['emitAsync', []],
-    ['emit', [1]],
-  ] as const)('that %s starts beside a lock from `acquire` handles %j', async (method, expected) => {
-    const { emitter, clock, locks, release, handled } = await start('Listener');
+    ['emitAsync', [], 'Listener'],
+    ['emitAsync', [], 'ListenerWithoutLock'],
+    ['emit', [1], 'Listener'],
+    ['emit', [1], 'ListenerWithoutLock'],
+  ] as const)('that %s starts beside a lock from `acquire` handles %j: %s', async (method, expected, kind) => {
+    const { emitter, clock, locks, release, handled } = await start(kind);
     const lock = await locks.acquire('order');
     void emitter[method]('ordered', new Ordered(1));
     await clock.advance(TTL_MS);
@@ -323,6 +351,18 @@ describe('A listener', () => {
     callLater();
     await clock.advance(0);
     expect(outcome?.outcome).toEqual({ error: expect.any(LockBusyError) });
+  });
+});
+
+describe('An event of CQRS, which its sender cannot await,', () => {
+  it.each<Kind>(['Handler', 'HandlerWithoutLock'])('waits on beside a lock from `acquire`: %s', async (kind) => {
+    const { send, clock, locks, release, handled } = await start(kind);
+    const lock = await locks.acquire('order');
+    send(1);
+    await clock.advance(LONG_MS);
+    await lock.release();
+    await release();
+    expect(handled).toEqual([1]);
   });
 });
 

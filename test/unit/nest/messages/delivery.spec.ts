@@ -5,8 +5,10 @@ import {
   LockBusyError,
   LockFieldError,
   LockOptionsError,
+  LockShutdownError,
   LockUnavailableError,
 } from '../../../../lib/common/errors.js';
+import { currentHandling } from '../../../../lib/locks/acquiring/default-wait.js';
 import { logger } from '../../../../lib/nest/call-logger.js';
 import type { Acknowledgment, Envelope, Settlement } from '../../../../lib/nest/internals/transports/transport.js';
 import { currentDelivery, Delivery, type DeliveryContext } from '../../../../lib/nest/messages/delivery.js';
@@ -48,7 +50,7 @@ class RecordingAcknowledgment implements Acknowledgment {
 }
 
 /** The delivery of a message on a server whose pauses end at once. */
-function setUp(envelope: Envelope, wantsAnswer = false, handlerCount = 1) {
+function setUp(envelope: Envelope, wantsAnswer = false, handlerCount = 1, args: unknown[] = []) {
   const open = new Set<Promise<void>>();
   const context = {
     droppedEvents: { report: jest.fn(), reportUnsettled: jest.fn() },
@@ -64,7 +66,7 @@ function setUp(envelope: Envelope, wantsAnswer = false, handlerCount = 1) {
     pause: jest.fn(async (_ms: number) => undefined),
   };
   const route = { pattern: 'ordered', handlerCount };
-  const delivery = new Delivery(context as unknown as DeliveryContext, route, [], envelope, wantsAnswer);
+  const delivery = new Delivery(context as unknown as DeliveryContext, route, args, envelope, wantsAnswer);
   /** Runs a handler that asks for a lock, and waits until the delivery has done all that it can. */
   const handle = async (handler: () => unknown): Promise<void> => {
     delivery.usesLock();
@@ -142,6 +144,49 @@ describe('A message', () => {
     subscription.unsubscribe();
     await setImmediate();
     expect(keepsServerOpen()).toBe(false);
+  });
+});
+
+describe('A message that finds its key busy', () => {
+  const UNKNOWN = { hasUnknownProtocol: true };
+  const message = { ack: jest.fn() };
+  const [data, withAck] = [{}, { args: [message] }];
+
+  it.each<[string, Envelope, boolean, unknown[], unknown[], boolean]>([
+    ['an event that nobody repeats', {}, false, [data, withAck], [data, withAck], true],
+    ['an event that its broker repeats', { isRetriedAfterError: true }, false, [data], [data], false],
+    ['a request of an unknown transport', UNKNOWN, true, [data], [data], false],
+    ['an unknown event without `ack`', UNKNOWN, false, [data, {}], [data, {}], true],
+    ['an unknown event whose handler gets only data', UNKNOWN, false, [data, withAck], [data], true],
+    ['an unknown event with `ack` in its context', UNKNOWN, false, [data, withAck], [data, withAck], false],
+    ['an unknown event with `ack` in its payload', UNKNOWN, false, [message, {}], [message], false],
+  ])('waits only if it would be lost otherwise: %s', async (_, envelope, wantsAnswer, args, handlerArgs, waits) => {
+    const { delivery } = setUp(envelope, wantsAnswer, 1, args);
+    delivery.handlerCalled(handlerArgs);
+    expect(await delivery.run(() => currentHandling()!.waits)).toBe(waits);
+  });
+
+  it('is reported as dropped after its wait, also on an unknown transport', async () => {
+    const { context, delivery, handle } = setUp(UNKNOWN);
+    delivery.refused(BUSY, 'Orders.bill');
+    await handle(fail);
+    expect(context.droppedEvents.report.mock.calls).toEqual([['Orders.bill', BUSY]]);
+  });
+
+  it.each([
+    [{}, 1],
+    [{ isRetriedAfterError: true }, 0],
+  ])('with %j is reported as dropped %i times if the process is about to exit', async (envelope, reports) => {
+    const { context, delivery, handle } = setUp(envelope);
+    const error = new LockShutdownError('order');
+    let earlyReports: number | undefined;
+    await handle(() => {
+      currentHandling()!.onAbandoned!(error);
+      earlyReports = context.droppedEvents.report.mock.calls.length;
+      delivery.refused(error, 'Orders.bill');
+      throw error;
+    });
+    expect([earlyReports, context.droppedEvents.report.mock.calls.length]).toEqual([reports, reports]);
   });
 });
 
