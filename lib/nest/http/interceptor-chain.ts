@@ -40,8 +40,8 @@ export class InterceptorChain<Kept extends WaitingLock = WaitingLock> {
   #running = 0;
   /** How many subscriptions their callers have ended while they waited for a value. */
   #cancelled = 0;
-  /** How many calls of the handler wait for their lock, or run. */
-  #openCalls = 0;
+  /** The calls of the handler that wait for their lock, or whose work runs. */
+  readonly #openCalls = new Set<object>();
   #keptLock: Kept | undefined;
   #refusal: unknown;
 
@@ -67,7 +67,7 @@ export class InterceptorChain<Kept extends WaitingLock = WaitingLock> {
 
   /** Whether the lock of a call that has just ended must wait. A parallel call of the handler may need its key. */
   needsLock(attempt: HandlerAttempt): boolean {
-    return this.#running > 0 && this.#openCalls === 1 && attempt.isAwaited;
+    return this.#running > 0 && this.#openCalls.size === 0 && attempt.isAwaited;
   }
 
   /** Releases `lock` when the interceptors have ended. */
@@ -75,13 +75,13 @@ export class InterceptorChain<Kept extends WaitingLock = WaitingLock> {
     this.#keptLock = lock;
   }
 
-  callStarted(): void {
-    this.#openCalls++;
+  callStarted(call: object): void {
+    this.#openCalls.add(call);
     this.#refusal = undefined;
   }
 
-  callEnded(): void {
-    this.#openCalls--;
+  callEnded(call: object): void {
+    this.#openCalls.delete(call);
   }
 
   callRefused(error: unknown): void {

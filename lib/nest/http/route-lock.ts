@@ -43,15 +43,16 @@ export function withRouteLock(call: MethodCall, keys: Keys, options: WithLockOpt
   const chain = call.response?.interceptors<RouteLock>();
   const attempt = chain?.attempt;
   if (!chain || !attempt) return call.manager.withLock(keys, options, work);
-  chain.callStarted();
+  let run: Run;
   const result = new Promise((resolve, reject) => {
-    const run: Run = { work, attempt, resolve, reject };
+    run = { work, attempt, resolve, reject };
+    chain.callStarted(run);
     const acquire = (): void => new RouteLock(call, chain, keys, options, run).acquire();
     const { keptLock } = chain;
     if (!keptLock) acquire();
     else keptLock.releaseBefore(keys, options).then(acquire, acquire).catch(reject);
   });
-  return result.finally(() => chain.callEnded());
+  return result.finally(() => chain.callEnded(run));
 }
 
 /**
@@ -134,6 +135,8 @@ class RouteLock {
       if (scope?.lock === lock) scope.lock.abortRemainingWork();
       if (offer) offer.hasFailed = true;
     }
+    // The next call can get the key, and end, before this one has learned of its release.
+    chain.callEnded(this.run);
     // After a loss, the interceptors must get that error in place of the result, so that they roll back.
     if (offer && this.#isValid && chain.needsLock(attempt)) await this.#keep(offer, outcome);
     else {

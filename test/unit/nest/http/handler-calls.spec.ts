@@ -4,7 +4,13 @@ import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { WithLock } from 'nestjs-fenced-lock';
 import type { ServerResponse } from 'node:http';
 import * as rx from 'rxjs';
-import { gate, ONCE, startIntercepted } from '../../../integration/nest/intercepted-route.js';
+import {
+  gate,
+  letServerReact,
+  ONCE,
+  startIntercepted,
+  transaction,
+} from '../../../integration/nest/intercepted-route.js';
 import { answerOf, closeApplications, startRoutes } from '../../../integration/nest/route-application.js';
 import { eventually } from '../../../support/eventually.js';
 
@@ -31,6 +37,24 @@ describe('An interceptor', () => {
     const { url, locks } = await startRoutes(Orders);
     await answerOf(url);
     expect([await locks.isDone('order', 'pay'), await locks.isDone(key, once)]).toEqual([true, true]);
+  });
+
+  it.each(['later', 'at once'])('that commits keeps the key after a timeout, if the retry ends %s', async (end) => {
+    const [work, commit, timeout] = [gate(), gate(), new rx.Subject<never>()];
+    const retrying = piping((values) => rx.race(values, timeout).pipe(rx.catchError(() => values)));
+    const { post, isLocked } = await startIntercepted({
+      options: { wait: '1m' },
+      interceptors: [transaction(commit.pass), retrying],
+      work: end === 'later' ? () => work.pass().then(letServerReact) : work.pass,
+    });
+    const answer = post();
+    await work.begun;
+    timeout.error(new Error('Timeout.'));
+    work.end();
+    await commit.begun;
+    const isLockedDuringCommit = await isLocked();
+    commit.end();
+    expect([await answer, isLockedDuringCommit]).toEqual(['201 paid', true]);
   });
 
   it('that calls the handler only after the answer of an outer one does not keep the key', async () => {
