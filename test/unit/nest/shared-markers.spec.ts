@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { Module, type Provider, type Type } from '@nestjs/common';
+import { Module, Scope, type Provider, type Type } from '@nestjs/common';
 import { LazyModuleLoader } from '@nestjs/core';
 import { Test, type TestingModule } from '@nestjs/testing';
 import {
@@ -94,6 +94,26 @@ describe('Two methods with `once`', () => {
       { provide: 'receipts', useValue: new Receipts() },
     ];
     await expect(start(providers)).rejects.toThrow(NAMES_BOTH);
+  });
+
+  it('fail the start if their classes are request-scoped', async () => {
+    const providers = classesWith(PROCESS, PROCESS).map((type) => ({
+      provide: type,
+      useClass: type,
+      scope: Scope.REQUEST,
+    }));
+    await expect(start(providers)).rejects.toThrow(NAMES_BOTH);
+  });
+
+  it('fail the start if two different classes have the same name', async () => {
+    const [OfShop] = classesWith(PROCESS, PROCESS);
+    class Payments {
+      @Once(PROCESS)
+      async process(): Promise<string> {
+        return 'other work';
+      }
+    }
+    await expect(start([OfShop, Payments])).rejects.toThrow('Payments.process has the same key');
   });
 
   it('fail only the lazy load that brings the second one', async () => {

@@ -1,11 +1,18 @@
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
-import { Controller, SetMetadata, type Type } from '@nestjs/common';
+import { Controller, SetMetadata, type INestApplication, type Type } from '@nestjs/common';
 import { MessagePattern, Payload, Server } from '@nestjs/microservices';
 import { Test } from '@nestjs/testing';
 import { DistributedLockModule, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
+import { once } from 'node:events';
+import type { Server as HttpServer } from 'node:http';
+import { connect, type AddressInfo } from 'node:net';
+import { runQueueJob } from '../../../../lib/nest/calls/queue-jobs.js';
 import { ApplicationShutdown } from '../../../../lib/nest/lifecycle/application-shutdown.js';
+import { QueuePauses } from '../../../../lib/nest/lifecycle/queue-pauses.js';
+import { signalListener } from '../../../../lib/nest/lifecycle/signal-listener.js';
 import { PROCESSOR_METADATA } from '../../../../lib/nest/internals/queue-workers.js';
 import { watch } from '../../../support/locks/manual-locks.js';
+import { onTestFinished } from '../../../support/on-test-finished.js';
 
 type Work = () => unknown;
 
@@ -190,6 +197,13 @@ describe('The first step of a shutdown', () => {
     expect(before(FIRST_HOOK, await close(app))).toEqual(['worker paused', 'work']);
   });
 
+  it('tells the paused workers that the hooks may close their database next', async () => {
+    using hooksBegin = jest.spyOn(QueuePauses.prototype, 'hooksBegin').mockImplementation(record('told'));
+    const { app } = await start({ providers: [LockedProcessor] });
+    expect(before(FIRST_HOOK, await close(app))).toEqual(['worker paused', 'told']);
+    expect(hooksBegin).toHaveBeenCalledTimes(1);
+  });
+
   it.each([
     ['for at most 7 s by default', {}, ['consumer stopped', 'work']],
     [
@@ -237,4 +251,76 @@ describe('The third step of a shutdown', () => {
     expect(await close(app)).toEqual([FIRST_HOOK, LAST_HOOK, 'late work', STORE_CLOSED]);
     await expect(locks.acquire('new')).rejects.toMatchObject({ name: 'LockShutdownError' });
   });
+});
+
+describe('A shutdown without hooks', () => {
+  const finish = (app: INestApplication) => close({ close: () => app.get(ApplicationShutdown).finish(false) });
+
+  it('waits for the running work, refuses a call that begins new work, and closes the store', async () => {
+    const { app, locks } = await start();
+    void locks.withLock('report', lasting(500, 'work'));
+    setTimeout(() => watch(locks.withLock('poll', record('polled'))), 100);
+    expect(await finish(app)).toEqual(['work', STORE_CLOSED]);
+  });
+
+  it('grants further locks to a holder of a lock from `acquire`', async () => {
+    const { app, locks } = await start();
+    const lock = await locks.acquire('report');
+    setTimeout(() => watch(locks.withLock('upload', record('uploaded')).then(() => lock.release())), 100);
+    expect(await finish(app)).toEqual(['uploaded', STORE_CLOSED]);
+  });
+
+  it('grants further locks to work under a lock of another manager', async () => {
+    const { app, locks } = await start();
+    void locks.withLock('report', lasting(500, 'work'));
+    const upload = () => lasting(100, 'read')().then(() => locks.withLock('upload', record('uploaded')));
+    watch(new LockManager(new MemoryStore()).withLock('file', upload));
+    expect(await finish(app)).toEqual(['read', 'uploaded', 'work', STORE_CLOSED]);
+  });
+
+  it.each([
+    ['before', 0],
+    ['after', 100],
+  ])('waits for the end of a job that has taken its lock %s the signal', async (_, ms) => {
+    const { app, locks } = await start();
+    void runQueueJob(() => locks.withLock('report', lasting(500, 'work')));
+    const bill = async (): Promise<void> => {
+      await new Promise((resolve) => setTimeout(resolve, ms));
+      await locks.withLock('bill', lasting(200, 'billed'));
+      await lasting(1000, 'job ended')();
+    };
+    watch(runQueueJob(bill));
+    await jest.advanceTimersByTimeAsync(1);
+    expect(await finish(app)).toEqual(['billed', 'work', 'job ended', STORE_CLOSED]);
+  });
+
+  it('closes the port, and lets an open connection end its request but begin no other', async () => {
+    const { app } = await start();
+    const server: HttpServer = await app.listen(0, '127.0.0.1');
+    const socket = connect((server.address() as AddressInfo).port, '127.0.0.1');
+    onTestFinished(() => void socket.destroy());
+    server.removeAllListeners('request');
+    const REQUEST = 'GET / HTTP/1.1\r\nHost: shop\r\n\r\n';
+    socket.write(REQUEST);
+    const [, first] = await once(server, 'request');
+    const finished = watch(app.get(ApplicationShutdown).finish(true));
+    expect(server.listening).toBe(false);
+    socket.write(REQUEST);
+    const [, second] = await once(server, 'request');
+    await jest.advanceTimersByTimeAsync(1000);
+    expect([second.statusCode, finished.outcome]).toEqual([503, 'pending']);
+    first.end();
+    socket.resume();
+    await once(server, 'close');
+    await jest.advanceTimersByTimeAsync(100);
+    expect(steps).toEqual([STORE_CLOSED]);
+  });
+});
+
+it('The first lock makes the process listen for signals, so that they do not cut off its work', async () => {
+  const { app, locks } = await start();
+  using listen = jest.spyOn(signalListener, 'listen');
+  await locks.withLock('report', () => undefined);
+  expect(listen).toHaveBeenCalled();
+  await close(app);
 });

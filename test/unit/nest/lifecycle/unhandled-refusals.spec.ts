@@ -1,0 +1,103 @@
+import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { Logger, type INestApplicationContext } from '@nestjs/common';
+import { Server } from '@nestjs/microservices';
+import { Test } from '@nestjs/testing';
+import { DistributedLockModule, LockManager, MemoryStore } from 'nestjs-fenced-lock';
+import { AsyncResource } from 'node:async_hooks';
+import { EventEmitter } from 'node:events';
+import { setImmediate } from 'node:timers/promises';
+import { config as rxjsConfig } from 'rxjs';
+import { onTestFinished } from '../../../support/on-test-finished.js';
+
+/** Has the listeners of the process, apart from those of Jest. */
+let events: EventEmitter;
+
+beforeEach(() => {
+  events = new EventEmitter();
+  for (const name of ['prependListener', 'off', 'listenerCount'] as const)
+    jest.spyOn(process, name).mockImplementation(events[name].bind(events) as never);
+});
+afterEach(() => void jest.restoreAllMocks());
+
+class Consumer extends Server {
+  listen = (ready: () => void) => ready();
+  close(): void {}
+  on(): void {}
+  unwrap(): any {}
+}
+
+async function compile(onModuleInit: () => unknown = () => undefined) {
+  const store = new MemoryStore();
+  await store.acquire('busy', 'another instance', 3_600_000);
+  const providers = [{ provide: 'hook', useValue: { onModuleInit } }];
+  return Test.createTestingModule({ imports: [DistributedLockModule.forRoot({ store })], providers }).compile();
+}
+
+function closedLater<T extends INestApplicationContext>(app: T): T {
+  onTestFinished(() => app.close());
+  return app;
+}
+
+async function listening() {
+  const app = closedLater((await compile()).createNestApplication({ logger: false }));
+  await app.listen(0, '127.0.0.1');
+  return app;
+}
+
+const refusalOf = (app: INestApplicationContext): Promise<unknown> =>
+  app
+    .get(LockManager)
+    .acquire('busy')
+    .catch((error: unknown) => error);
+
+/** Reports a rejection as Node does. The further listener keeps one that is passed on from being thrown again. */
+function isPassedOn(reason: unknown): boolean {
+  using logged = jest.spyOn(Logger.prototype, 'error').mockReturnValue();
+  events.once('unhandledRejection', () => {}).emit('unhandledRejection', reason);
+  return logged.mock.calls.length === 0;
+}
+
+describe('A refusal that nobody handles', () => {
+  it('does not end a server, also as the reason of an aborted call or as the error of an Observable', async () => {
+    const refusal = await refusalOf(await listening());
+    expect(isPassedOn(refusal)).toBe(false);
+    expect(isPassedOn(Object.assign(new Error('Aborted.', { cause: refusal }), { name: 'AbortError' }))).toBe(false);
+    expect(() => rxjsConfig.onUnhandledError!(refusal)).not.toThrow();
+  });
+
+  it('does not end a microservice', async () => {
+    const app = closedLater((await compile()).createNestMicroservice({ strategy: new Consumer(), logger: false }));
+    await app.listen();
+    expect(isPassedOn(await refusalOf(app))).toBe(false);
+  });
+
+  it('ends a script, but not in the work that a startup hook has begun', async () => {
+    let inHook!: typeof isPassedOn;
+    const app = await closedLater(await compile(() => (inHook = AsyncResource.bind(isPassedOn)))).init();
+    const refusal = await refusalOf(app);
+    expect([inHook(refusal), isPassedOn(refusal)]).toEqual([false, true]);
+  });
+
+  it('ends an application that has not finished its start', async () => {
+    let wasPassedOn: boolean | undefined;
+    const app: INestApplicationContext = await compile(async () => (wasPassedOn = isPassedOn(await refusalOf(app))));
+    await closedLater(app).init();
+    expect(wasPassedOn).toBe(true);
+  });
+
+  it('ends the process if it has failed a start, although another application serves', async () => {
+    const refusal = await refusalOf(await listening());
+    const failing = (await compile(() => Promise.reject(refusal))).createNestApplication({ logger: false });
+    await expect(closedLater(failing).init()).rejects.toBe(refusal);
+    expect(isPassedOn(refusal)).toBe(true);
+  });
+});
+
+it('Other errors that nobody handles are not hidden, and later refusals still do not end the server', async () => {
+  const [refusal, bug] = [await refusalOf(await listening()), new TypeError('A bug.')];
+  expect(() => rxjsConfig.onUnhandledError!(bug)).toThrow(bug);
+  expect(isPassedOn(bug)).toBe(true);
+  expect(events.listenerCount('unhandledRejection')).toBe(0);
+  await setImmediate();
+  expect(isPassedOn(refusal)).toBe(false);
+});
