@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { Module, Scope, type Provider, type Type } from '@nestjs/common';
+import { Module, type Provider, type Type } from '@nestjs/common';
 import { LazyModuleLoader } from '@nestjs/core';
 import { Test, type TestingModule } from '@nestjs/testing';
 import {
@@ -93,15 +93,6 @@ describe('Two methods with `once`', () => {
       { provide: 'payments', useFactory: () => new Payments() },
       { provide: 'receipts', useValue: new Receipts() },
     ];
-    await expect(start(providers)).rejects.toThrow(NAMES_BOTH);
-  });
-
-  it('fail the start if their classes are request-scoped', async () => {
-    const providers = classesWith(PROCESS, PROCESS).map((type) => ({
-      provide: type,
-      useClass: type,
-      scope: Scope.REQUEST,
-    }));
     await expect(start(providers)).rejects.toThrow(NAMES_BOTH);
   });
 

@@ -54,7 +54,9 @@ const refusalOf = (app: INestApplicationContext): Promise<unknown> =>
 function isPassedOn(reason: unknown): boolean {
   using logged = jest.spyOn(Logger.prototype, 'error').mockReturnValue();
   events.once('unhandledRejection', () => {}).emit('unhandledRejection', reason);
-  return logged.mock.calls.length === 0;
+  const isLeftToOthers = events.listenerCount('unhandledRejection') === 0;
+  expect(logged).toHaveBeenCalledTimes(isLeftToOthers ? 0 : 1);
+  return isLeftToOthers;
 }
 
 describe('A refusal that nobody handles', () => {
@@ -97,7 +99,6 @@ it('Other errors that nobody handles are not hidden, and later refusals still do
   const [refusal, bug] = [await refusalOf(await listening()), new TypeError('A bug.')];
   expect(() => rxjsConfig.onUnhandledError!(bug)).toThrow(bug);
   expect(isPassedOn(bug)).toBe(true);
-  expect(events.listenerCount('unhandledRejection')).toBe(0);
   await setImmediate();
   expect(isPassedOn(refusal)).toBe(false);
 });
