@@ -198,7 +198,9 @@ describe('The first step of a shutdown', () => {
   });
 
   it('tells the paused workers that the hooks may close their database next', async () => {
-    using hooksBegin = jest.spyOn(QueuePauses.prototype, 'hooksBegin').mockImplementation(record('told'));
+    using hooksBegin = jest
+      .spyOn(QueuePauses.prototype, 'hooksBegin')
+      .mockImplementation(() => void steps.push('told'));
     const { app } = await start({ providers: [LockedProcessor] });
     expect(before(FIRST_HOOK, await close(app))).toEqual(['worker paused', 'told']);
     expect(hooksBegin).toHaveBeenCalledTimes(1);

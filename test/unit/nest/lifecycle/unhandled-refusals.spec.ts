@@ -89,7 +89,7 @@ describe('A refusal that nobody handles', () => {
 
   it('ends the process if it has failed a start, although another application serves', async () => {
     const refusal = await refusalOf(await listening());
-    const failing = (await compile(() => Promise.reject(refusal))).createNestApplication({ logger: false });
+    const failing = (await compile(() => Promise.reject(refusal as Error))).createNestApplication({ logger: false });
     await expect(closedLater(failing).init()).rejects.toBe(refusal);
     expect(isPassedOn(refusal)).toBe(true);
   });
