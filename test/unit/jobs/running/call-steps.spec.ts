@@ -32,6 +32,17 @@ describe('A call of a loop', () => {
     expect([started, (await status()).incomplete]).toEqual([['a', 'a'], undefined]);
   });
 
+  it('does not start if the last release has started it under the former spelling of its key', async () => {
+    const formerKey = '0B6F1C1E-7A52-4C3D-9E11-5D2A8F4B7C90';
+    const isDone = world.memory.isDone.bind(world.memory);
+    jest
+      .spyOn(world.memory, 'isDone')
+      .mockImplementation(async (key, mark) => (key === formerKey && mark.startsWith('start of')) || isDone(key, mark));
+    await startLoop((bill) => bill(formerKey).then(() => bill('b')));
+    await pass(15_000);
+    expect(started).toEqual(['b']);
+  });
+
   it("starts again on a later instance after a loss with `onBusy: 'rerun'`, which ends the report", async () => {
     const options = { onBusy: 'rerun' } as const;
     await startLoop(ignoreError, { options, work: workUntilAborted });

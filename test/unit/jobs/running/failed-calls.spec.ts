@@ -40,6 +40,21 @@ describe('A retry of a loop', () => {
     expect([started, (await status()).incomplete]).toEqual([['a', 'b', 'a'], undefined]);
   });
 
+  it('finds each failed call in the record, also one whose key has a former spelling', async () => {
+    const tenants = ['a', '0B6F1C1E-7A52-4C3D-9E11-5D2A8F4B7C90', 'c'];
+    const markDone = world.memory.markDone.bind(world.memory);
+    jest
+      .spyOn(world.memory, 'markDone')
+      .mockImplementation(async (...call) => /^(success|failure) of/.test(call[2]) || markDone(...call));
+    const loop = async (bill: Call) => {
+      for (const tenant of tenants) await bill(tenant).catch(() => undefined);
+    };
+    await startLoop(loop, { options: CATCH_UP, work: () => started.length <= 2 && fail() });
+    await pass(12_000);
+    await retry();
+    expect(started.slice(3)).toEqual(tenants.slice(0, 2));
+  });
+
   it('ends a failure if the call succeeds, also if its mark is unreadable then', async () => {
     const work = () => failOnce() || store.fail('isDone', 'reject');
     const { store } = await startLoop(billEach('a'), { options: CATCH_UP, work });

@@ -1,5 +1,5 @@
-import { beforeEach, describe, expect, it } from '@jest/globals';
-import { Cron } from '@nestjs/schedule';
+import { beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { Cron, Interval } from '@nestjs/schedule';
 import { LockManager, WithLock, type LockDefaults, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { HandlerRun } from '../../../../lib/nest/calls/handling.js';
 import { jobClass, pass, setUpApplications, sleep, UTC } from '../../../support/locks/job-application.js';
@@ -26,6 +26,13 @@ async function startThree(code: Code, options: WithLockDecoratorOptions = {}, de
       }
     });
     const { app } = await world.start([Mail, Tasks], { defaults });
+  }
+}
+
+async function startEach(schedule: MethodDecorator, delaysMs: number[], code: (locks: LockManager) => unknown) {
+  for (const lateMs of delaysMs) {
+    const Tasks = jobClass('Tasks.tick', [schedule], () => sleep(lateMs).then(() => code(app.get(LockManager))));
+    const { app } = await world.start(Tasks);
   }
 }
 
@@ -90,6 +97,40 @@ describe('A lock inside of a cron job without the decorator', () => {
     await startThree((_, callService) => void (timers++ < 3 && sleep(70_000 + timers * 1000).then(callService)));
     await pass(90_000);
     expect(runs).toBe(3);
+  });
+
+  it('goes to one instance if the job does not await it', async () => {
+    await startThree((locks) => void sleep(1000).then(() => withTryAcquire(locks, work)));
+    await pass(20_000);
+    expect(runs).toBe(1);
+  });
+
+  it('goes to one instance, also if a slow one asks for it many minutes later', async () => {
+    await startEach(Cron('0 * * * *', UTC), [0, 200_000], (locks) => withTryAcquire(locks, work));
+    await pass(220_000);
+    expect(runs).toBe(1);
+  });
+
+  it('goes to each instance that finds it free in an interval, which has no scheduled time', async () => {
+    await startEach(Interval(10_000), [0, 1000], (locks) => locks.withLock('mail', work));
+    await pass(15_000);
+    expect([runs, world.lines]).toEqual([2, []]);
+  });
+
+  it('goes to each instance that has other work for `once`', async () => {
+    let letters = 0;
+    await startThree((locks) =>
+      locks.withLock('mail', { once: `letter ${++letters}`, rememberFor: '1d', wait: 0 }, work),
+    );
+    await pass(20_000);
+    expect(runs).toBe(2);
+  });
+
+  it('is refused if it is lost before the store has the claim', async () => {
+    await startEach(Cron('* * * * *', UTC), [0], (locks) => locks.withLock('mail', work));
+    jest.spyOn(world.memory, 'markDone').mockResolvedValue(false);
+    await pass(11_000);
+    expect([runs, world.linesWith('LockUnavailableError').length]).toEqual([0, 1]);
   });
 
   it('is refused, and released, if the claim cannot be read', async () => {

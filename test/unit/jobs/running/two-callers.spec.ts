@@ -1,4 +1,4 @@
-import { beforeEach, describe, expect, it } from '@jest/globals';
+import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import { WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../../support/locks/job-application.js';
@@ -48,6 +48,46 @@ describe('Two cron jobs that call one `oncePerTick` method for the same time', (
     for (const _ of [1, 2, 3]) await start(instance);
     await pass(90_000);
     expect([sent.sort(), world.lines]).toEqual([ALL, []]);
+  });
+
+  it('leave a third job its own calls', async () => {
+    await start({ names: ['daily', 'weekly', 'yearly'], gapMs: 3000 });
+    await pass(30_000);
+    expect(sent.sort()).toEqual([...ALL, 'yearly north', 'yearly south']);
+  });
+
+  it('each get their call at the next time too', async () => {
+    await start({ schedule: '* * * * *', gapMs: 2000 });
+    await pass(80_000);
+    expect(sent.sort()).toEqual([...ALL, ...ALL].sort());
+  });
+
+  it('repeat an interrupted call although the other job has completed its own since', async () => {
+    let calls = 0;
+    const work = async () => {
+      if (calls++ > 0) return;
+      await world.operator.forceRelease('report:north');
+      await sleep(3000);
+      throw new RangeError();
+    };
+    await start({ options: { catchUp: '1d' }, gapMs: 600, work });
+    await pass(40_000);
+    expect(sent.sort()).toEqual(ALL);
+  });
+
+  it('report a call if the store does not say whose its marks are', async () => {
+    await start({ gapMs: 3000 });
+    await pass(12_000);
+    const isDone = world.memory.isDone.bind(world.memory);
+    const outage = jest
+      .spyOn(world.memory, 'isDone')
+      .mockImplementation((key, mark) =>
+        mark.startsWith('claim of') ? Promise.reject(new Error()) : isDone(key, mark),
+      );
+    await pass(3000);
+    outage.mockRestore();
+    await pass(90_000);
+    expect([sent, world.linesWith('report:north').length > 0]).toEqual([['daily north', 'daily south'], true]);
   });
 
   it.each(['daily north', 'weekly north'])('repeat only the call that has failed: %s', async (failing) => {

@@ -67,6 +67,21 @@ describe('A cron run whose key has other work', () => {
     },
   );
 
+  it('waits behind the `minHold` of that work although it has its own', async () => {
+    await world.start(job({ minHold: 5 }));
+    await world.operator.withLock('stock', { minHold: 40 }, () => undefined);
+    await pass(MINUTE_MS);
+    expect(starts).toEqual([30]);
+  });
+
+  it('does not take that work for its own completed run', async () => {
+    await world.start(job({}, Cron('* * * * *', UTC)));
+    await passUntil(DUE, 50_000);
+    holdKey(20_000);
+    await pass(30_000);
+    expect(starts).toEqual([0, 70]);
+  });
+
   it('is reported after 12 hours, and still runs', async () => {
     await world.start(job());
     await world.operator.acquire('stock', { ttl: '13h', autoRenew: false });
@@ -185,6 +200,21 @@ describe('The `minHold` of a job', () => {
     expect(starts).toEqual([0, 180]);
   });
 
+  it.each([
+    ['holds', () => world.operator.withLock('b', () => sleep(40_000))],
+    ['keeps for its `minHold`', () => world.operator.withLock('b', { minHold: 40 }, () => undefined)],
+  ])('ends without freeing a further key that other work %s', async (_, takeKey) => {
+    const decorators = [Cron(MONTHLY, UTC), WithLock(['a', 'b'], { minHold: '23h', catchUp: CATCH_UP })];
+    await world.start(jobClass('Stock.count', decorators, () => starts.push(0) && failOnce()));
+    await passUntil(DUE, 1000);
+    await world.operator.forceRelease('b');
+    void takeKey();
+    await pass(39_000);
+    expect(starts).toHaveLength(1);
+    await pass(MINUTE_MS);
+    expect(starts).toHaveLength(2);
+  });
+
   it('is the only one that a repetition passes', async () => {
     await startTwo({ catchUp: CATCH_UP }, undefined, failOnce);
     await passUntil(DUE, 1000);
@@ -236,6 +266,15 @@ describe('An `@Interval` job', () => {
     holdKey(80_000);
     await pass(100_000);
     expect(starts).toEqual(expected);
+  });
+
+  it.each([
+    [10_000, 5000],
+    [500, 0],
+  ])('counts its %i ms from the start of a run that takes %i ms', async (intervalMs, workMs) => {
+    await world.start(job({}, Interval(intervalMs), () => sleep(workMs)));
+    await pass(3.9 * intervalMs);
+    expect(starts).toHaveLength(3);
   });
 
   it('is skipped behind its own run', async () => {
