@@ -1,6 +1,7 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import type { WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { markName } from '../../../../lib/jobs/job-identity.js';
+import { HeldLock } from '../../../../lib/locks/holding/held-lock.js';
 import { setUpBilling } from '../billing-job.js';
 import { NAME, setUpInvoices, type Call } from '../invoice-loop.js';
 import { DUE, pass, setUpApplications, sleep } from '../../../support/locks/job-application.js';
@@ -32,12 +33,32 @@ describe('A call of a loop', () => {
     expect([started, (await status()).incomplete]).toEqual([['a', 'a'], undefined]);
   });
 
+  it('comes after an outage that has outlasted the grace period', async () => {
+    const { store } = await startLoop(ignoreError);
+    store.fail('acquire', 'reject');
+    await pass(70_000);
+    store.heal();
+    await pass(31_000);
+    expect(started).toEqual(['a']);
+  });
+
+  it('is no success if a pause has kept it from the work of `once`', async () => {
+    await startLoop(billOne, { options: { once: 'january', rememberFor: '1s' }, schedule: '* * * * *' });
+    await pass(20_000);
+    const { lastSuccess } = await status();
+    await world.operator.pauseJob(NAME);
+    await pass(MINUTE);
+    expect([started, (await status()).lastSuccess]).toEqual([['a'], lastSuccess]);
+  });
+
   it('does not start if the last release has started it under the former spelling of its key', async () => {
     const formerKey = '0B6F1C1E-7A52-4C3D-9E11-5D2A8F4B7C90';
     const isDone = world.memory.isDone.bind(world.memory);
     jest
       .spyOn(world.memory, 'isDone')
       .mockImplementation(async (key, mark) => (key === formerKey && mark.startsWith('start of')) || isDone(key, mark));
+    // A store that reads marks with the grant has looked only under the current key.
+    jest.spyOn(HeldLock.prototype, 'wasGrantedWithout').mockReturnValue(true);
     await startLoop((bill) => bill(formerKey).then(() => bill('b')));
     await pass(15_000);
     expect(started).toEqual(['b']);

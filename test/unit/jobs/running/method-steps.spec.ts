@@ -113,6 +113,29 @@ describe('The start of a run', () => {
     expect(starts).toEqual([DUE]);
   });
 
+  it('comes if the key becomes free within its `wait`', async () => {
+    await start({ wait: 5 });
+    holdKey(13_000);
+    await pass(16_000);
+    expect(starts).toEqual([DUE]);
+  });
+
+  it('is missed if other work keeps it from the work of `once`', async () => {
+    await start({ once: 'january', wait: 0 });
+    holdKey(13_000);
+    await pass(70_000);
+    expect([starts, (await incomplete())?.result]).toEqual([[], 'missed']);
+  });
+
+  it('comes after an outage that has outlasted its grace period', async () => {
+    const { store } = await start();
+    store.fail('acquire', 'reject');
+    await pass(70_000);
+    store.heal();
+    await pass(31_000);
+    expect(starts).toEqual([DUE]);
+  });
+
   it('is given up when `wait` is over', async () => {
     await start({ wait: 2 });
     holdKey(13_000);
@@ -149,6 +172,12 @@ describe('A run that has ended', () => {
     await pass(600);
     expect(await world.operator.isLocked(KEY)).toBe(true);
     store.heal();
+  });
+
+  it('has the mark of its time after an error, so that no other instance starts it', async () => {
+    await start({}, fail);
+    await pass(11_000);
+    expect(await world.memory.isDone(KEY, markName(NAME, Number(DUE)))).toBe(true);
   });
 
   it('keeps the key of an interval only for its own `minHold`', async () => {
@@ -218,5 +247,24 @@ describe('A run of a method', () => {
     store.heal();
     await pass(10_000);
     expect([starts, await incomplete()]).toEqual([[DUE], undefined]);
+  });
+});
+
+describe('A run of an interval', () => {
+  it('starts on each instance with `oncePerTick: false`', async () => {
+    const decorators = [Interval(10_000), WithLock(KEY, { oncePerTick: false })];
+    for (const _ of [1, 2]) {
+      await world.start(jobClass(NAME, decorators, () => starts.push(DUE)));
+      await pass(1000);
+    }
+    await pass(11_000);
+    expect(starts).toHaveLength(2);
+  });
+
+  it('can be tried again by a decorator', async () => {
+    const decorators = [Interval(10_000), Retry, WithLock(KEY)];
+    await world.start(jobClass(NAME, decorators, () => starts.push(DUE) === 1 && Promise.reject(new RangeError())));
+    await pass(15_000);
+    expect(starts).toHaveLength(2);
   });
 });
