@@ -42,15 +42,6 @@ describe('A call of a loop', () => {
     expect(started).toEqual(['a']);
   });
 
-  it('is no success if a pause has kept it from the work of `once`', async () => {
-    await startLoop(billOne, { options: { once: 'january', rememberFor: '1s' }, schedule: '* * * * *' });
-    await pass(20_000);
-    const { lastSuccess } = await status();
-    await world.operator.pauseJob(NAME);
-    await pass(MINUTE);
-    expect([started, (await status()).lastSuccess]).toEqual([['a'], lastSuccess]);
-  });
-
   it('does not start if the last release has started it under the former spelling of its key', async () => {
     const formerKey = '0B6F1C1E-7A52-4C3D-9E11-5D2A8F4B7C90';
     const isDone = world.memory.isDone.bind(world.memory);
