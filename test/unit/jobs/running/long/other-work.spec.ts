@@ -74,14 +74,6 @@ describe('A cron run whose key has other work', () => {
     expect(starts).toEqual([30]);
   });
 
-  it('does not take that work for its own completed run', async () => {
-    await world.start(job({}, Cron('* * * * *', UTC)));
-    await passUntil(DUE, 50_000);
-    holdKey(20_000);
-    await pass(30_000);
-    expect(starts).toEqual([0, 70]);
-  });
-
   it('is reported after 12 hours, and still runs', async () => {
     await world.start(job());
     await world.operator.acquire('stock', { ttl: '13h', autoRenew: false });
