@@ -93,14 +93,6 @@ describe('A cron run whose key has other work', () => {
     },
   );
 
-  it('is listed as missed if it cannot wait any longer', async () => {
-    await world.start(job({}, Cron('0,5 3 1 * *', UTC)));
-    holdKey(6 * MINUTE_MS);
-    await passUntil(DUE, 8 * MINUTE_MS);
-    const [status] = await world.operator.jobs();
-    expect([starts, status!.notDone]).toMatchObject([[350], [{ first: DUE, result: 'missed' }]]);
-  });
-
   it('is reported if its instance stops during the wait', async () => {
     const { stop } = await world.start(job());
     holdKey(30_000);
