@@ -73,7 +73,9 @@ if knownData then
     startedMs = math.max(startedMs, dataSince)
   elseif dataSince < tonumber(knownData) then
     startedMs = math.max(startedMs, runSince)
-  elseif isReplaced then
+  end
+  -- The new data can be much older than the new process, if this instance has missed a flush.
+  if isReplaced then
     -- A primary that loads a snapshot also has a second id since Redis 7, but has received nothing as a replica.
     local isPromoted = field('master_replid2') and not string.find(info, 'total_net_repl_input_bytes:0', 1, true)
     if isPromoted then mayLackWrites = not survivesPromotion else mayLackWrites = not survivesRestart end

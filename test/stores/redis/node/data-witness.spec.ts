@@ -180,6 +180,18 @@ describe('One Redis', () => {
     expect(await (await open(server.url)).ask()).toBe('paused');
   });
 
+  it('pauses after a restart from a snapshot, also if the instance has missed an earlier flush', async () => {
+    const server = await start();
+    const [idle, busy] = [await open(server.url, { ttlMs: 1500 }), await open(server.url, { ttlMs: 1500 })];
+    await flush(server);
+    await eventually(async () => expect(await busy.ask()).toBe('granted'));
+    await busy.store.close();
+    const since = performance.now();
+    await crashWithSnapshot(server);
+    await eventually(async () => expect(await idle.ask()).toBe('granted'));
+    expect(performance.now() - since).toBeGreaterThan(1400);
+  });
+
   it("refuses a request that the application's client sends again before it is ready", async () => {
     const server = await start();
     const client = new Redis(server.url).on('error', () => undefined);

@@ -67,7 +67,7 @@ export class ForgetfulNode extends ModelNode {
       isReplaced = run !== knownRun || runSince > Number(knownRunSince);
       if (isReplaced && runSince <= Number(knownRunSince)) runSince = now;
       if (dataSince > Number(knownData)) marker = Math.max(marker, dataSince);
-      else if (dataSince < Number(knownData) || isReplaced) marker = Math.max(marker, runSince);
+      if (dataSince < Number(knownData) || isReplaced) marker = Math.max(marker, runSince);
     }
     [this.#marker, this.#origin] = [marker, { dataSince, run, runSince }];
     return [String(marker), `${dataSince} ${run} ${runSince}`, String(now), String(isReplaced), 'false'];
