@@ -1,11 +1,11 @@
 import { setImmediate } from '../../common/runtime.js';
 import { TransactionWatch } from '../../locks/transactions/transaction-watch.js';
 import { intercept } from '../transactions/interceptors.js';
-import { after, endsWith, endIfAborted } from './transaction-ends.js';
+import { endIfAborted, prismaTransactionId, watchDeadlocks } from './hidden-rollbacks.js';
+import { after, endsWith } from './transaction-ends.js';
 
 const PRISMA_SCOPE = Symbol.for('prisma.client.transaction.scope_context');
 const PRISMA_CLOSED = 'P2028';
-const POSTGRES_PROVIDERS = ['postgres', 'postgresql', 'cockroachdb'];
 
 interface PrismaTransaction {
   readonly watch: TransactionWatch;
@@ -21,9 +21,7 @@ export async function watchPrisma(tx: any): Promise<TransactionWatch | undefined
   const stack: unknown[] | undefined = tx[PRISMA_SCOPE]?.scopeState?.stack;
   if (stack?.length === 0) return undefined;
   const open = watchPrismaEngine(tx._engine);
-  let id: unknown;
-  // The callback gets the transaction at once, and sends nothing.
-  void tx._createPrismaPromise(async (transaction: { id: unknown }) => (id = transaction.id)).then();
+  const id = prismaTransactionId(tx);
   const known = open.get(id);
   if (known) return known.watch;
   const watch = new TransactionWatch();
@@ -32,7 +30,7 @@ export async function watchPrisma(tx: any): Promise<TransactionWatch | undefined
   // Only a statement shows whether a transaction of version 6 has ended already.
   if (!stack)
     await tx.$queryRawUnsafe('SELECT 1').catch((error: any) => error?.code === PRISMA_CLOSED && watch.end(false));
-  return watch;
+  return watchDeadlocks(watch, tx);
 }
 
 function watchPrismaEngine(engine: object): Map<unknown, PrismaTransaction> {
@@ -47,7 +45,7 @@ function watchPrismaEngine(engine: object): Map<unknown, PrismaTransaction> {
       if (!watch) return call(args);
       if (!stack || stack.length <= 1) {
         if (action !== 'commit') return endsWith(watch, false)(call, args);
-        return endIfPrismaIsAborted(watch, tx).then(() => endsWith(watch, true)(call, args));
+        return endIfAborted(watch, tx).then(() => endsWith(watch, true)(call, args));
       }
       if (action === 'start') watch.savepointSet(stack.at(-1));
       if (action === 'rollback') watch.rolledBackTo(stack.at(-1));
@@ -56,13 +54,4 @@ function watchPrismaEngine(engine: object): Map<unknown, PrismaTransaction> {
     },
   });
   return open;
-}
-
-/** The transactions of `fencedTransaction`, which asks the server itself before the commit. */
-export const verifiedTransactions = new WeakSet<object>();
-
-/** Prisma reports a success also if PostgreSQL has rolled back. That matters only if a marker waits for the commit. */
-export async function endIfPrismaIsAborted(watch: TransactionWatch, tx: any): Promise<void> {
-  if (!watch.hasWork || verifiedTransactions.has(tx)) return;
-  if (POSTGRES_PROVIDERS.includes(tx._activeProvider)) await endIfAborted(watch, (sql) => tx.$queryRawUnsafe(sql));
 }

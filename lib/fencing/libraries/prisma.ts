@@ -1,5 +1,5 @@
 import { LockOptionsError } from '../../common/errors.js';
-import { hasCode, MYSQL_ROLLBACKS } from '../database-errors.js';
+import { hasCode, MYSQL_ROLLBACKS, PRISMA_WRITE_CONFLICT } from '../database-errors.js';
 import { hasMethods } from '../fence.js';
 import { dialectOf, forDriver, requireTransaction, type SqlSession } from '../sql-session.js';
 import { FailedCommit, type Guard, type LibraryOptions } from '../transactions/database.js';
@@ -8,12 +8,10 @@ import { PatchCheck, type Explanation } from '../transactions/patch-check.js';
 import { preparedProbeOf } from '../transactions/server-status.js';
 import { isMissingMark, SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
+import { verifiedTransactions } from './hidden-rollbacks.js';
 import { ifAny, sqlClaim, type Library } from './library.js';
-import { verifiedTransactions } from './prisma-transaction-ends.js';
 
 const CANNOT_BE_PREPARED = '1295';
-/** The code of Prisma for a deadlock in a query of a model. */
-const WRITE_CONFLICT = 'P2034';
 
 const UNKNOWN_SCHEMA =
   'fencedTransaction() no longer finds the schema of the adapter. Without the option `schema`, it can claim in another table of tokens, and accept a stale token.';
@@ -61,7 +59,7 @@ function transaction(db: any, run: (guard: Guard) => Promise<void>, options: Lib
       if (tx._executeRequest !== client._executeRequest) patches.foundBypass(WRAPPER);
       return tx;
     };
-    const rollbackCodes = [...MYSQL_ROLLBACKS, WRITE_CONFLICT];
+    const rollbackCodes = [...MYSQL_ROLLBACKS, PRISMA_WRITE_CONFLICT];
     const session = sessionOf(tx);
     verifiedTransactions.add(tx);
     return run(new Class({ session, handle: db, patches, connect, rollbackCodes, probe: preparedProbeOf(session) }));

@@ -2,7 +2,6 @@ import { definesMethods, isInspectable, isObject } from '../../common/passive-re
 import { currentLink, scopesOf, type LockScope } from '../../locks/holding/lock-scope.js';
 import type { TransactionWatch } from '../../locks/transactions/transaction-watch.js';
 import { intercept, type Interceptor } from '../transactions/interceptors.js';
-import { endIfPrismaIsAborted } from './prisma-transaction-ends.js';
 import { after, providedTransactions, watchPromise } from './transaction-ends.js';
 
 /** Shows what only the code that begins a transaction knows: its end, or that locked work has begun it. */
@@ -18,23 +17,12 @@ const clsTransactionHost: Hook = {
   targetOf: (host) => host._options,
   install(adapter) {
     const begin: Interceptor = (call, [options, work, setTx, outerTx]) => {
-      const run = (register: (tx: object) => void): Promise<unknown> => {
-        let begun: object | undefined;
+      const run: Parameters<typeof watchPromise>[0] = (register, check) => {
         const setAndRegister = (tx?: object): void => {
-          if (isObject(tx)) {
-            register(tx);
-            begun = tx;
-          }
+          if (isObject(tx)) register(tx);
           setTx(tx);
         };
-        const check = (hasSucceeded: boolean): unknown =>
-          hasSucceeded && begun && endIfPrismaIsAborted(providedTransactions.get(begun)!, begun);
-        // A synchronous transaction must get the result or the error at once. Otherwise, it commits failed work.
-        const workAndCheck = (...args: unknown[]): unknown => {
-          const result = work(...args);
-          return typeof result?.then === 'function' ? after(result, check) : result;
-        };
-        return call([options, outerTx ? work : workAndCheck, setAndRegister, outerTx]);
+        return call([options, (...args: unknown[]) => check(work(...args)), setAndRegister, outerTx]);
       };
       return outerTx ? watchPromise(run, providedTransactions.get(outerTx)) : noteCommit(watchPromise(run));
     };
@@ -91,11 +79,11 @@ const drizzleDatabase: Hook = {
 
 function watchDrizzleTransactions(target: object, outer?: TransactionWatch): void {
   const transaction: Interceptor = (call, [work, ...rest]) =>
-    watchPromise((register) => {
+    watchPromise((register, check) => {
       const run = (tx: object): unknown => {
         register(tx);
         watchDrizzleTransactions(tx, providedTransactions.get(tx));
-        return work(tx);
+        return check(work(tx));
       };
       return call([run, ...rest]);
     }, outer);

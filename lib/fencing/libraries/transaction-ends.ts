@@ -1,8 +1,8 @@
 import { waitAtMost } from '../../common/promises.js';
 import { systemRuntime } from '../../common/runtime.js';
 import { TransactionWatch } from '../../locks/transactions/transaction-watch.js';
-import { hasCode, IN_FAILED_TRANSACTION } from '../database-errors.js';
 import { forMethods, intercept, type Interceptor, type Interceptors } from '../transactions/interceptors.js';
+import { endIfAborted, endIfRefused, endsAtDeadlock } from './hidden-rollbacks.js';
 
 // Each function here shows the end of a transaction that the application has begun. See docs/design/assumptions.md.
 
@@ -77,15 +77,6 @@ function isNativePgAborted(client: any): boolean {
   return client?.native?.getTransactionStatus?.() === 'E';
 }
 
-/** If a library hides its client, only a statement before the commit shows that PostgreSQL will roll back. */
-export async function endIfAborted(watch: TransactionWatch, send: (sql: string) => unknown): Promise<void> {
-  try {
-    await send('SELECT 1');
-  } catch (error) {
-    if (hasCode(error, IN_FAILED_TRANSACTION)) await watch.end(false);
-  }
-}
-
 function textOf(statement: any): string {
   return typeof statement === 'string' ? statement : String(statement?.sql ?? statement?.text ?? '');
 }
@@ -100,12 +91,13 @@ function noteStatement(watch: TransactionWatch, sql: string): void {
 
 /** For a method that gets each statement as its first argument, and returns a promise. */
 function readStatements(watch: TransactionWatch, connection?: unknown): Interceptor {
+  const send = endsAtDeadlock(watch);
   return (call, args) => {
     const sql = textOf(args[0]);
     const end = END.exec(sql);
     if (!end) {
       noteStatement(watch, sql);
-      return call(args);
+      return send(call, args);
     }
     readMessagesOfPg(watch, connection);
     const commits = end[1] !== undefined && !isNativePgAborted(connection);
@@ -199,7 +191,7 @@ function interceptKysely(connection: object, watch: TransactionWatch): void {
   let hasFailed = false;
   interceptUntilEnd(connection, watch, {
     async executeQuery(call, args) {
-      if (hasFailed && END.exec(textOf(args[0]))?.[1]) await endIfAborted(watch, (sql) => call([{ ...args[0], sql }]));
+      if (hasFailed && END.exec(textOf(args[0]))?.[1]) await endIfRefused(watch, (sql) => call([{ ...args[0], sql }]));
       return after(read(call, args) as Promise<unknown>, (hasSucceeded) => (hasFailed ||= !hasSucceeded));
     },
     // Some dialects end a transaction without a statement.
@@ -259,7 +251,7 @@ export function watchSequelize(transaction: any): TransactionWatch {
     const countWrite: Interceptor = (call, args) => {
       const sql = textOf(args[0]);
       if (!READ.test(sql) && !SAVEPOINT.test(sql)) watch.written();
-      return call(args);
+      return endsAtDeadlock(watch)(call, args);
     };
     watch.onEnd(intercept(transaction.connection, forMethods(['query', 'execute', 'run', 'execSql'], countWrite)));
     intercept(transaction, {
@@ -280,26 +272,31 @@ export const providedTransactions = new WeakMap<object, TransactionWatch>();
 
 /**
  * Watches a transaction or a savepoint that ends with its promise.
- * @param run begins it, and passes its object to `register`
+ * @param run begins it, passes its object to `register`, and the result of its callback through `check`
  * @param outer the transaction around a savepoint
  */
 export function watchPromise(
-  run: (register: (tx: object) => void) => PromiseLike<unknown>,
+  run: (register: (tx: object) => void, check: (result: any) => unknown) => PromiseLike<unknown>,
   outer?: TransactionWatch,
 ): Promise<unknown> {
   const watch = outer ?? new TransactionWatch();
   const savepoint = {};
-  let isSet = false;
-  const result = run((tx) => {
+  let begun: object | undefined;
+  const register = (tx: object): void => {
     providedTransactions.set(tx, watch);
     // After a conflict, MongoDB rolls back and repeats the callback.
-    if (isSet) watch.rolledBackTo(savepoint);
+    if (begun) watch.rolledBackTo(savepoint);
     else outer?.savepointSet(savepoint);
-    isSet = true;
-  });
-  return after(result, (hasSucceeded) => {
+    begun = tx;
+  };
+  const check = (result: any): unknown => {
+    // A synchronous transaction must get its result at once.
+    if (outer || typeof result?.then !== 'function') return result;
+    return after(result, (hasSucceeded) => hasSucceeded && begun && endIfAborted(watch, begun));
+  };
+  return after(run(register, check), (hasSucceeded) => {
     if (!outer) return watch.end(hasSucceeded);
-    if (!isSet) return undefined;
+    if (!begun) return undefined;
     if (!hasSucceeded) outer.rolledBackTo(savepoint);
     return outer.savepointReleased(savepoint);
   });

@@ -1,6 +1,7 @@
 import { types } from 'node:util';
 import { definesMethods, isInspectable, readValue } from '../../common/passive-reading.js';
 import type { ObservedTransaction } from '../../locks/transactions/transaction-watch.js';
+import { watchDeadlocks } from './hidden-rollbacks.js';
 import { watchPrisma } from './prisma-transaction-ends.js';
 import {
   providedTransactions,
@@ -220,7 +221,7 @@ export function findContextReader(provider: object): Reader | undefined {
 
 function readProvided(tx: object): ObservedTransaction | undefined {
   const watch = providedTransactions.get(tx);
-  return watch && { state: () => (watch.isOpen ? 'open' : 'ended'), watch: () => watch };
+  return watch && { state: () => (watch.isOpen ? 'open' : 'ended'), watch: () => watchDeadlocks(watch, tx) };
 }
 
 /** A deep mock is a Proxy too, but has no version. */

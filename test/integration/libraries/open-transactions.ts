@@ -1,5 +1,6 @@
 /** Runs in a process of its own, because Jest can't load all these libraries. */
 import 'reflect-metadata';
+import { ok } from 'node:assert';
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { createRequire } from 'node:module';
 import { Module, type ModuleMetadata } from '@nestjs/common';
@@ -8,6 +9,7 @@ import {
   claimFence,
   DistributedLockModule,
   fencedTransaction,
+  fencingSchemaSql,
   LockManager,
   MemoryStore,
   WithLock,
@@ -39,6 +41,11 @@ class Wallets {
   async addOnce(work: Work, _tx?: unknown): Promise<void> {
     await work();
   }
+
+  @WithLock('wallet', { once: 'bonus', rememberFor: '1d' })
+  async addBonusOnce(work: Work, _tx?: unknown): Promise<void> {
+    await work();
+  }
 }
 
 @Module({})
@@ -49,6 +56,7 @@ class DatabaseModule {}
 
 let load: Load;
 let client: Client;
+let server: 'postgres' | 'mysql';
 let setup: Setup;
 let orders = 0;
 
@@ -87,7 +95,25 @@ const SETUPS = {
 
   '@nestjs-cls/transactional with Prisma'(): Setup {
     const { TransactionalAdapterPrisma } = load('@nestjs-cls/transactional-adapter-prisma');
-    return withClsAdapter(new TransactionalAdapterPrisma({ prismaInjectionToken: 'db', sqlFlavor: 'postgresql' }));
+    const sqlFlavor = server === 'postgres' ? 'postgresql' : 'mysql';
+    return withClsAdapter(new TransactionalAdapterPrisma({ prismaInjectionToken: 'db', sqlFlavor }));
+  },
+
+  '@nestjs-cls/transactional with pg-promise'(): Setup {
+    const begin = (db: any, work: Work, setTx: (tx: object) => void): Promise<unknown> =>
+      db.tx((tx: object) => {
+        setTx(tx);
+        return work();
+      });
+    return withClsAdapter({
+      connectionToken: 'db',
+      optionsFactory: (db: object) => ({
+        wrapWithTransaction: (_options: unknown, work: Work, setTx: () => void) => begin(db, work, setTx),
+        wrapWithNestedTransaction: (_options: unknown, work: Work, setTx: () => void, outer: object) =>
+          begin(outer, work, setTx),
+        getFallbackInstance: () => db,
+      }),
+    });
   },
 
   'typeorm-transactional'(): Setup {
@@ -156,7 +182,13 @@ function createNamespace(): object {
 /** @param manifest the path of the `package.json` of the installed libraries */
 export async function open(manifest: string, library: string, url: string, kind: keyof typeof SETUPS): Promise<void> {
   load = createRequire(manifest);
-  client = await SUBJECTS[library]!.open(load, 'postgres', url);
+  server = url.startsWith('mysql') ? 'mysql' : 'postgres';
+  client = await SUBJECTS[library]!.open(load, server, url);
+  if (kind === '@nestjs-cls/transactional with pg-promise') {
+    await client.close();
+    const root = load('pg-promise')()(url);
+    client = { ...client, root, own: (work) => root.tx(work), close: () => root.$pool.end() };
+  }
   if (kind === 'Drizzle on postgres.js') {
     await client.close();
     const postgres = load('postgres');
@@ -165,6 +197,26 @@ export async function open(manifest: string, library: string, url: string, kind:
     client = { ...client, root, own: (work) => root.transaction(work), close: () => sql.end() };
   }
   setup = SETUPS[kind]();
+}
+
+/** PGlite runs in this process, so it gets its tables here. */
+export async function openDrizzleOnPglite(manifest: string): Promise<void> {
+  load = createRequire(manifest);
+  const root = load('drizzle-orm/pglite').drizzle();
+  await root.$client.exec(`${fencingSchemaSql()} CREATE TABLE counter AS SELECT 0 AS total`);
+  client = {
+    root,
+    query: (tx, sql) => tx.execute(sql),
+    own: (work) => root.transaction(work),
+    nest: (tx, work) => tx.transaction(work),
+    close: () => root.$client.close(),
+    serializable: 'serializable',
+  };
+  setup = SETUPS.argument();
+}
+
+export async function readCounter(): Promise<number> {
+  return rowsOf(await client.query(client.root, 'SELECT total FROM counter'))[0].total;
 }
 
 export async function close(): Promise<void> {
@@ -281,6 +333,35 @@ export function deliverAfterFailedCommit(statement: string): Promise<void> {
     });
     await Promise.allSettled([first]);
     await setup.transaction((tx) => addOnce(wallets, tx));
+  });
+}
+
+/**
+ * MySQL rolls the first delivery back after its deposit of 1, and the error is caught. Its bonus of 10 follows, and so
+ * runs without a transaction. The second delivery has both again.
+ */
+export function deliverAroundDeadlock(url: string): Promise<void> {
+  return run(async (wallets) => {
+    const rival = await load('mysql2/promise').createConnection(url);
+    let hasDeadlocked = false;
+    const addBonus = (tx: unknown) =>
+      wallets.addBonusOnce(() => client.query(tx, 'UPDATE counter SET total = total + 10'), given(tx));
+    const first = setup.transaction(async (tx) => {
+      await addOnce(wallets, tx);
+      // The server rolls back the transaction that has changed fewer rows.
+      await rival.query('BEGIN');
+      await rival.query('UPDATE seats SET id = id + 100');
+      const [deadlock] = await Promise.allSettled([
+        client.query(tx, 'UPDATE seats SET id = 0'),
+        rival.query('SELECT * FROM counter FOR UPDATE').finally(() => rival.query('ROLLBACK')),
+      ]);
+      hasDeadlocked = deadlock.status === 'rejected';
+      await addBonus(tx);
+    });
+    await Promise.allSettled([first]);
+    await rival.end();
+    ok(hasDeadlocked);
+    await setup.transaction((tx) => addOnce(wallets, tx).then(() => addBonus(tx)));
   });
 }
 

@@ -33,3 +33,16 @@ describe('A database of pg-promise', () => {
     await db.$pool.end();
   });
 });
+
+describe('Work with `once` in a transaction of Drizzle on PGlite', () => {
+  const programs = inPlainNode<typeof import('./open-transactions.js')>(
+    new URL('./open-transactions.ts', import.meta.url),
+  );
+  beforeAll(() => programs('openDrizzleOnPglite', load.resolve('./package.json')));
+  afterAll(() => programs('close'));
+
+  it.each(['SELECT 1 / 0', 'SELECT 1'])('is saved once if `%s` follows, and errors are caught', async (statement) => {
+    await programs('deliverAfterFailedCommit', statement);
+    expect(await programs('readCounter')).toBe(1);
+  });
+});

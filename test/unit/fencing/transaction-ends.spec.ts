@@ -1,6 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { EventEmitter } from 'node:events';
 import { setImmediate } from 'node:timers/promises';
+import { endsAtDeadlock } from '../../../lib/fencing/libraries/hidden-rollbacks.js';
 import { watchPromise } from '../../../lib/fencing/libraries/transaction-ends.js';
 import { readTransaction } from '../../../lib/fencing/libraries/transaction-readers.js';
 import { TransactionWatch } from '../../../lib/locks/transactions/transaction-watch.js';
@@ -377,5 +378,26 @@ describe('A savepoint that a provider begins', () => {
     await watchPromise(async (register) => register({}), outer);
     await expect(watchPromise(fail, outer)).rejects.toBe(FAILURE);
     expect([stateOf(outer), before.isUndone]).toEqual(['open', false]);
+  });
+});
+
+describe('A failed statement on MySQL', () => {
+  const errors: [string, number][] = [
+    ['rolled back', 1213],
+    ['rolled back', 1020],
+    ['open', 1062],
+  ];
+
+  it.each(errors)('leaves a transaction %s with the code %i, and reaches its caller', async (state, errno) => {
+    const error = Object.assign(new Error('It fails.'), { errno });
+    const runner = Object.assign(new FakeTransaction(), { query: (_sql: string) => Promise.reject(error) });
+    expect(await stateAfter(runner, () => expect(runner.query('UPDATE')).rejects.toBe(error))).toBe(state);
+  });
+
+  it.each(errors)('leaves it %s with the code %i in a callback', (state, errno) => {
+    const watch = new TransactionWatch();
+    const received: unknown[] = [];
+    endsAtDeadlock(watch)(([, callback]) => callback({ errno }), ['UPDATE', (error: unknown) => received.push(error)]);
+    expect([stateOf(watch), received]).toEqual([state, [{ errno }]]);
   });
 });

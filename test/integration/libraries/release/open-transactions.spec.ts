@@ -141,6 +141,9 @@ describe.each(allIfThorough(['versions/current', 'versions/previous', 'latest'])
 
       describe('the current transaction of @nestjs-cls/transactional with Prisma', () =>
         testLibrary(versions, 'Prisma', '@nestjs-cls/transactional with Prisma'));
+
+      describe('the current transaction of @nestjs-cls/transactional with pg-promise', () =>
+        testLibrary(versions, 'the driver', '@nestjs-cls/transactional with pg-promise'));
     }
   },
 );
