@@ -2,7 +2,16 @@ import { describe, expect, it } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import { LockShutdownError, ScheduledTime, WithLock } from 'nestjs-fenced-lock';
 import { KEY, NAME, setUpBilling } from '../billing-job.js';
-import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../../support/locks/job-application.js';
+import {
+  DUE,
+  jobClass,
+  MONTHLY,
+  pass,
+  passUntil,
+  setUpApplications,
+  sleep,
+  UTC,
+} from '../../../support/locks/job-application.js';
 
 const world = setUpApplications();
 const { starts, start, incomplete, workUntilAborted, errors, Retry, holdKey, fail } = setUpBilling(world);
@@ -111,5 +120,30 @@ describe('A run that does not get its lock', () => {
     holdKey(13_000);
     await pass(15_000);
     expect(starts).toEqual([DUE]);
+  });
+});
+
+describe('A crashed run without `catchUp`', () => {
+  const TICK = Number(DUE) + 3_600_000;
+
+  it.each([
+    ['the first change of its key', [TICK - 40_000]],
+    ['a later change of its key', [TICK - 600_000, TICK - 40_000]],
+  ])('does not start again on an instance that has started just after %s', async (_when, changes) => {
+    const runs: string[] = [];
+    async function startInstance(name: string): Promise<void> {
+      const lock = WithLock(() => `billing:${changes.filter((at) => at <= Date.now()).length}`);
+      async function bill(): Promise<void> {
+        if (runs.push(name) > 1) return;
+        instance.crash();
+        await sleep(3_600_000);
+      }
+      const instance = await world.start(jobClass('Billing.bill', [Cron('0 4 * * *', UTC), lock], bill));
+    }
+    await startInstance('old');
+    await passUntil(TICK - 39_000);
+    await startInstance('new');
+    await passUntil(TICK + 180_000);
+    expect([runs, (await incomplete())?.result]).toEqual([['old'], 'lost']);
   });
 });
