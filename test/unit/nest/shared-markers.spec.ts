@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { Module, type Provider, type Type } from '@nestjs/common';
+import { Controller, Module, type Provider, type Type } from '@nestjs/common';
 import { LazyModuleLoader } from '@nestjs/core';
 import { Test, type TestingModule } from '@nestjs/testing';
 import {
@@ -34,12 +34,12 @@ function classesWith(first: Declaration, second: Declaration): [Type, Type] {
   return [Payments, Receipts];
 }
 
-async function start(providers: Provider[]): Promise<TestingModule> {
+async function start(providers: Provider[], controllers: Type[] = []): Promise<TestingModule> {
   const imports = [
     DistributedLockModule.forRoot({ store: new MemoryStore() }),
     DistributedLockModule.forRoot({ store: new MemoryStore(), name: 'other' }),
   ];
-  const module = await (await Test.createTestingModule({ imports, providers }).compile()).init();
+  const module = await (await Test.createTestingModule({ imports, providers, controllers }).compile()).init();
   onTestFinished(() => module.close());
   return module;
 }
@@ -94,6 +94,12 @@ describe('Two methods with `once`', () => {
       { provide: 'receipts', useValue: new Receipts() },
     ];
     await expect(start(providers)).rejects.toThrow(NAMES_BOTH);
+  });
+
+  it('fail the start if they belong to controllers', async () => {
+    const controllers = classesWith(PROCESS, PROCESS);
+    for (const controller of controllers) Controller()(controller);
+    await expect(start([], controllers)).rejects.toThrow(NAMES_BOTH);
   });
 
   it('fail the start if two different classes have the same name', async () => {

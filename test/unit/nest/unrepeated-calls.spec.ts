@@ -1,6 +1,6 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { OnQueueCompleted } from '@nestjs/bull';
-import { Injectable, Logger, type Type } from '@nestjs/common';
+import { Injectable, Logger, Module, Scope, type Type } from '@nestjs/common';
 import { CommandHandler, CqrsModule, EventBus, EventsHandler, ofType, Saga } from '@nestjs/cqrs';
 import { EventEmitter2, EventEmitterModule, OnEvent } from '@nestjs/event-emitter';
 import { Test } from '@nestjs/testing';
@@ -80,6 +80,15 @@ function createHandlers(options: WithLockDecoratorOptions) {
       await this.billing.bill(order);
     }
   }
+  @EventsHandler(Ordered)
+  @Injectable({ scope: Scope.REQUEST })
+  class ScopedHandlerWithoutLock {
+    constructor(private readonly billing: Billing) {}
+
+    async handle(order: Ordered): Promise<void> {
+      await this.billing.bill(order);
+    }
+  }
   @CommandHandler(Bill)
   class CommandOfSaga {
     @Saga()
@@ -95,7 +104,7 @@ function createHandlers(options: WithLockDecoratorOptions) {
     }
   }
   const kinds = { Listener, StrictListener, ListenerWithoutLock, Handler, HandlerWithoutLock, CommandOfSaga };
-  return { handled, Billing, kinds };
+  return { handled, Billing, kinds: { ...kinds, ScopedHandlerWithoutLock } };
 }
 
 type Kind = keyof ReturnType<typeof createHandlers>['kinds'];
@@ -234,6 +243,16 @@ describe('A listener', () => {
     expect(logged.mock.calls).toEqual([[expect.stringContaining('Bills.bill')]]);
   });
 
+  it('with `suppressErrors: false` logs a lock error below `emit`, where a rejection would end the process', async () => {
+    const { emitter, clock, errors } = await start('StrictListener', { onBusy: 'throw' });
+    const listener = jest.fn(emitter.listeners('ordered')[0]!);
+    emitter.removeAllListeners('ordered').on('ordered', listener);
+    emitter.emit('ordered', new Ordered(1));
+    const call = watch(Promise.resolve(listener.mock.results[0]!.value));
+    await clock.advance(0);
+    expect([call.outcome, errors]).toEqual([{ value: undefined }, [expect.stringContaining('StrictListener.bill')]]);
+  });
+
   it('logs and counts each event beyond `maxWaiting`', async () => {
     const { send, clock, release, handled, errors } = await start('Listener', { maxWaiting: 2 });
     for (const id of [1, 2, 3, 4, 5]) send(id);
@@ -355,7 +374,9 @@ describe('A listener', () => {
 });
 
 describe('An event of CQRS, which its sender cannot await,', () => {
-  it.each<Kind>(['Handler', 'HandlerWithoutLock'])('waits on beside a lock from `acquire`: %s', async (kind) => {
+  const kinds: Kind[] = ['Handler', 'HandlerWithoutLock', 'ScopedHandlerWithoutLock'];
+
+  it.each(kinds)('waits on beside a lock from `acquire`: %s', async (kind) => {
     const { send, clock, locks, release, handled } = await start(kind);
     const lock = await locks.acquire('order');
     send(1);
@@ -364,6 +385,35 @@ describe('An event of CQRS, which its sender cannot await,', () => {
     await release();
     expect(handled).toEqual([1]);
   });
+});
+
+it('An event of CQRS 10, whose bus binds the instance of a handler, waits for the key of a service', async () => {
+  type Handler = { handle(event: Ordered): Promise<void> };
+  class OldEventBus {
+    readonly commandBus = {};
+    readonly moduleRef = {};
+    readonly handlers: Handler[] = [];
+    registerSagas(): void {}
+    bind(handler: Handler): void {
+      this.handlers.push(handler);
+    }
+  }
+  @Module({ providers: [OldEventBus] })
+  class CqrsModule {}
+  const { Billing, kinds, handled } = createHandlers({});
+  const clock = new ManualRuntime();
+  const imports = [CqrsModule, LockingTestingModule.forRoot({ clock })];
+  const app = await (await Test.createTestingModule({ imports, providers: [Billing] }).compile()).init();
+  onTestFinished(() => app.close());
+  const bus = app.get(OldEventBus);
+  bus.bind(new kinds.HandlerWithoutLock(app.get(Billing)));
+
+  const lock = await app.get(LockManager).acquire('customer');
+  watch(bus.handlers[0]!.handle(new Ordered(1)));
+  await clock.advance(1000);
+  await lock.release();
+  await clock.advance(5000);
+  expect(handled).toEqual([1]);
 });
 
 describe('A listener whose sender is in a transaction', () => {

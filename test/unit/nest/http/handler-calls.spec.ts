@@ -1,7 +1,7 @@
 import { afterEach, describe, expect, it } from '@jest/globals';
 import { createParamDecorator, Get, Res, UseInterceptors, type NestInterceptor } from '@nestjs/common';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
-import { WithLock } from 'nestjs-fenced-lock';
+import { WithLock, type LockManager } from 'nestjs-fenced-lock';
 import type { ServerResponse } from 'node:http';
 import * as rx from 'rxjs';
 import {
@@ -55,6 +55,16 @@ describe('An interceptor', () => {
     const isLockedDuringCommit = await isLocked();
     commit.end();
     expect([await answer, isLockedDuringCommit]).toEqual(['201 paid', true]);
+  });
+
+  it('that has called the handler twice at once re-enters the lock of the second call', async () => {
+    const twice: NestInterceptor = { intercept: (_, next) => rx.forkJoin([next.handle(), next.handle()]) };
+    const audit = piping(rx.concatMap(() => locks.withLock('order', () => 'audited')));
+    const { post, locks }: { post(): Promise<string>; locks: LockManager } = await startIntercepted({
+      options: { wait: '1m' },
+      interceptors: [audit, twice],
+    });
+    expect(await post()).toBe('201 audited');
   });
 
   it('that calls the handler only after the answer of an outer one does not keep the key', async () => {

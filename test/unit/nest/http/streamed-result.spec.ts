@@ -4,7 +4,13 @@ import { WithLock } from 'nestjs-fenced-lock';
 import { PassThrough } from 'node:stream';
 import * as rx from 'rxjs';
 import { letServerReact } from '../../../integration/nest/intercepted-route.js';
-import { closeApplications, startRoutes } from '../../../integration/nest/route-application.js';
+import {
+  answerOf,
+  closeApplications,
+  decorate,
+  startRoutes,
+  type Decorator,
+} from '../../../integration/nest/route-application.js';
 
 afterEach(closeApplications);
 
@@ -25,5 +31,28 @@ describe('A route that resolves with an Observable', () => {
     const isLocked = await locks.isLocked('order');
     file.end();
     expect([await response.text(), isLocked]).toEqual(['first row', true]);
+  });
+
+  it('keeps its key while a decorator above the lock subscribes again', async () => {
+    const Retry: Decorator = (_, __, descriptor) => {
+      const method = descriptor.value;
+      descriptor.value = async function (this: unknown, ...args: unknown[]) {
+        const values: rx.Observable<unknown> = await method.apply(this, args);
+        return values.pipe(rx.retry(1));
+      };
+    };
+    const wasLocked: boolean[] = [];
+    class Orders {
+      async pay(): Promise<unknown> {
+        return rx.defer(async () => {
+          wasLocked.push(await locks.isLocked('order'));
+          if (wasLocked.length === 1) throw new Error('Declined.');
+          return 'paid';
+        });
+      }
+    }
+    decorate(Orders, 'pay', [Get(), Retry, WithLock('order')]);
+    const { url, locks } = await startRoutes(Orders);
+    expect([await answerOf(url), wasLocked]).toEqual(['200 paid', [true, true]]);
   });
 });

@@ -1,8 +1,9 @@
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Logger, type INestApplicationContext } from '@nestjs/common';
 import { Server } from '@nestjs/microservices';
+import { Interval, ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
-import { DistributedLockModule, LockManager, MemoryStore } from 'nestjs-fenced-lock';
+import { DistributedLockModule, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
 import { AsyncResource } from 'node:async_hooks';
 import { EventEmitter } from 'node:events';
 import { setImmediate } from 'node:timers/promises';
@@ -26,9 +27,14 @@ class Consumer extends Server {
   unwrap(): any {}
 }
 
-async function compile(onModuleInit: () => unknown = () => undefined) {
+async function busyStore(): Promise<MemoryStore> {
   const store = new MemoryStore();
   await store.acquire('busy', 'another instance', 3_600_000);
+  return store;
+}
+
+async function compile(onModuleInit: () => unknown = () => undefined) {
+  const store = await busyStore();
   const providers = [{ provide: 'hook', useValue: { onModuleInit } }];
   return Test.createTestingModule({ imports: [DistributedLockModule.forRoot({ store })], providers }).compile();
 }
@@ -78,6 +84,23 @@ describe('A refusal that nobody handles', () => {
     const app = await closedLater(await compile(() => (inHook = AsyncResource.bind(isPassedOn)))).init();
     const refusal = await refusalOf(app);
     expect([inHook(refusal), isPassedOn(refusal)]).toEqual([false, true]);
+  });
+
+  it('does not end an application that never listens, if a scheduled run has made the call', async () => {
+    let onRun!: (inRun: typeof isPassedOn) => void;
+    const ran = new Promise<typeof isPassedOn>((resolve) => (onRun = resolve));
+    class Jobs {
+      @Interval(10)
+      @WithLock('job')
+      async run(): Promise<void> {
+        onRun(AsyncResource.bind(isPassedOn));
+      }
+    }
+    const imports = [ScheduleModule.forRoot(), DistributedLockModule.forRoot({ store: await busyStore() })];
+    const module = await Test.createTestingModule({ imports, providers: [Jobs] }).compile();
+    const app = await closedLater(module.createNestApplication({ logger: false })).init();
+    const [inRun, refusal] = [await ran, await refusalOf(app)];
+    expect([inRun(refusal), isPassedOn(refusal)]).toEqual([false, true]);
   });
 
   it('ends an application that has not finished its start', async () => {
