@@ -162,6 +162,20 @@ describe('The times that are not done', () => {
     expect([await notDone(), (await status()).givenUp?.length]).toEqual([['03:03 03:03 1 failed'], 1]);
   });
 
+  it('keep a failure although an instance that has started after the change of the key finds its mark', async () => {
+    const changeAt = Number(at('04:00')) - 3000;
+    function start() {
+      const lock = WithLock(() => `billing:${Date.now() < changeAt ? 1 : 2}`, { catchUp: '1h' });
+      return world.start(jobClass(NAME, [Cron('0 4 * * *', UTC), lock], () => Promise.reject(new RangeError())));
+    }
+    await passUntil(at('03:57'));
+    await start();
+    await passUntil(changeAt, 500);
+    await start();
+    await passUntil(at('04:03'));
+    expect(await notDone()).toEqual(['04:00 04:00 1 failed']);
+  });
+
   it('do not hide the completion marker of one changing key behind the failure of another', async () => {
     function start(region: string, bill: (time: Date) => unknown) {
       const lock = WithLock(() => `${region}:${new Date().getUTCHours()}`);

@@ -1,6 +1,7 @@
 import { describe, expect, it, jest } from '@jest/globals';
-import type { WithLockDecoratorOptions } from 'nestjs-fenced-lock';
+import { LockManager, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
 import { markName } from '../../../../lib/jobs/job-identity.js';
+import { isRecordLog } from '../../../../lib/jobs/storage/record-format.js';
 import { HeldLock } from '../../../../lib/locks/holding/held-lock.js';
 import { setUpBilling } from '../billing-job.js';
 import { NAME, setUpInvoices, type Call } from '../invoice-loop.js';
@@ -40,6 +41,29 @@ describe('A call of a loop', () => {
     store.heal();
     await pass(31_000);
     expect(started).toEqual(['a']);
+  });
+
+  it('is repeated by a retry after `catchUp` has given up its latest time', async () => {
+    const options = { catchUp: { within: '3d', times: 'all' } } as const;
+    await startLoop(ignoreError, { options, work: () => started.length === 1 && fail() });
+    await pass(15_000);
+    expect((await status()).givenUp).toHaveLength(1);
+    await world.operator.retryJob(NAME);
+    await pass(15_000);
+    expect([started, (await status()).incomplete]).toEqual([['a', 'a'], undefined]);
+  });
+
+  it('is no success if a pause has kept it from the work of `once`, also if the store loses the record', async () => {
+    const options = { once: 'january', rememberFor: '1s' };
+    const { stop } = await startLoop(billOne, { options, schedule: '* * * * *' });
+    await pass(20_000);
+    await world.operator.pauseJob(NAME);
+    await pass(MINUTE);
+    await stop();
+    const history = [...(await world.memory.readLogs())].filter(([log]) => !isRecordLog(log));
+    jest.spyOn(world.memory, 'readLogs').mockResolvedValue(new Map(history));
+    const [rebuilt] = await new LockManager(world.memory).jobs();
+    expect(Number(rebuilt!.lastSuccess)).toBeLessThan(Number(DUE) + MINUTE);
   });
 
   it('does not start if the last release has started it under the former spelling of its key', async () => {

@@ -30,6 +30,17 @@ describe('A shutdown', () => {
     expect(started).toEqual(['a']);
   });
 
+  it('gives the attempt back for a call that throws in it, although the loop catches the error', async () => {
+    const options = attempts(1);
+    const work = () => sleep(500).then(() => Promise.reject(new RangeError()));
+    const { stop } = await startLoop((bill) => billEachWithPause(bill, 'a'), { options, work });
+    await pass(10_100);
+    await stop();
+    await startLoop(billOne, { options });
+    await pass(45_000);
+    expect(started).toEqual(['a', 'a']);
+  });
+
   it('keeps a loop from its first call, although the application is still open', async () => {
     const { stop } = await startLoop((bill) => sleep(500).then(() => bill('a')), {}, Database);
     await pass(10_100);

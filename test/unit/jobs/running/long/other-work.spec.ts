@@ -93,6 +93,13 @@ describe('A cron run whose key has other work', () => {
     },
   );
 
+  it('is named in a warning if the next run has ended its wait', async () => {
+    await world.start(job({}, Cron('* * * * *', UTC)));
+    holdKey(100_000);
+    await pass(5 * MINUTE_MS);
+    expect(world.lines).toEqual([expect.stringContaining('03:00:00')]);
+  });
+
   it('is reported if its instance stops during the wait', async () => {
     const { stop } = await world.start(job());
     holdKey(30_000);
