@@ -128,6 +128,17 @@ describe('A button of the dashboard', () => {
     expect(faults.list.splice(0).filter((fault) => !fault.includes('403'))).toEqual([]);
   });
 
+  it('sends one request after a double click, because a second one could start a second run', async () => {
+    const { page, dialog } = (await open([0])).dashboard;
+    await page.getByRole('button', { name: /^Run now/ }).click();
+    const confirm = dialog.getByRole('button', { name: 'Run now' });
+    await confirm.waitFor();
+    // The server never answers, so the dialog stays open.
+    await page.evaluate('requests = 0; fetch = () => new Promise(() => requests++); undefined');
+    await confirm.dblclick();
+    expect(await page.evaluate('requests')).toBe(1);
+  });
+
   it('pauses, resumes and forgets a job, but only after the confirmation', async () => {
     const { locks, press, status } = await open([0]);
     await press(/^Pause/, /^Cancel/);
