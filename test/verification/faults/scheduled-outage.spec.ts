@@ -5,6 +5,8 @@ import { PHRASES } from '../../support/phrases.js';
 import { setUpRedisNodes, urls } from '../../support/servers/redis-fixture.js';
 
 const JOBS = ['Jobs.bill', 'Jobs.report'];
+/** The jobs keep running, so the outage can begin during a run of each. That run rightly fails, with its stack trace. */
+const LOST_RUN = /^.*\[Scheduler\] LockLostError.*\n(?: +at .*\n)*/gm;
 const { servers } = setUpRedisNodes();
 let instance: ManagedProcess | undefined;
 
@@ -31,13 +33,14 @@ describe('The log of an application with scheduled jobs', () => {
       // Jobs run again as soon as a majority responds.
       await instance.waitForOutput(new RegExp(`(${PHRASES.reconnected}[^]*){${outage.down}}`));
 
-      const lines = instance.output.split('\n');
+      expect(instance.output.match(LOST_RUN)?.length ?? 0).toBeLessThanOrEqual(JOBS.length);
+      const lines = instance.output.replace(LOST_RUN, '').split('\n');
       const count = (pattern: string): number => lines.filter((line) => new RegExp(pattern).test(line)).length;
       expect(count('ERROR .*(Delayed|Skipped)')).toBe(1);
       expect(count(`WARN .*${PHRASES.jobsRecovered}`)).toBe(1);
       expect(count(`Redis node .* ${PHRASES.unreachable}`)).toBe(outage.down);
       expect(count(`Redis node .* ${PHRASES.reconnected}`)).toBe(outage.down);
-      // The scheduler logs no error and no stack trace.
+      // For skipped runs, the scheduler logs no error and no stack trace.
       expect(count('\\[Scheduler\\]|^ +at ')).toBe(0);
     },
   );
