@@ -60,15 +60,15 @@ export class MinHolds {
   }
 
   /**
-   * Copies all keys that only Redis has, also if some fail. Name its servers only if they work: otherwise they may have
-   * missed a release.
+   * Copies all keys that only Redis has, also if some fail, and returns whether PostgreSQL has them all. Name the
+   * servers of Redis only if they work: otherwise they may have missed a release.
    */
-  async copyToPostgres(servers?: readonly RedisIdentity[]): Promise<void> {
+  async copyToPostgres(servers?: readonly RedisIdentity[]): Promise<boolean> {
     this.#sweep();
     const ownerPrefix = servers ? toOwnerPrefix(servers) : '';
     const copies = [...this.#onlyOnRedis].map(([key, hold]) => this.#keepOnPostgres(key, hold, ownerPrefix));
     await Promise.allSettled(copies);
-    await Promise.all(copies);
+    return (await Promise.all(copies)).every(Boolean);
   }
 
   /** Copies some of the keys from before this generation, so that a restarted server need not wait for their end. */
@@ -131,13 +131,15 @@ export class MinHolds {
     return 0;
   }
 
-  async #keepOnPostgres(key: string, hold: MinHold, ownerPrefix: string): Promise<void> {
+  async #keepOnPostgres(key: string, hold: MinHold, ownerPrefix: string): Promise<boolean> {
     const owner = ownerPrefix + this.runtime.random.id();
     const remainingMs = Math.max(1, hold.until - this.runtime.clock.monotonic());
     // With a short ttl, because the server keeps the session of a frozen process for the longest ttl.
-    const { acquired } = await this.postgres.acquire(key, owner, Math.min(remainingMs, MAX_KEEP_TTL_MS));
-    if (acquired) await this.postgres.release(key, owner, remainingMs);
-    if (this.#onlyOnRedis.get(key) === hold) this.#onlyOnRedis.delete(key);
+    const result = await this.postgres.acquire(key, owner, Math.min(remainingMs, MAX_KEEP_TTL_MS));
+    // A holder there doesn't keep the key for this time. It can be the session of a broken connection, which ends soon.
+    const isKept = result.acquired ? await this.postgres.release(key, owner, remainingMs) : result.released === true;
+    if (isKept && this.#onlyOnRedis.get(key) === hold) this.#onlyOnRedis.delete(key);
+    return isKept;
   }
 
   #sweep(): void {

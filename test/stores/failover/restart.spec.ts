@@ -416,3 +416,18 @@ it('With a fallback, locks return to Redis during a minHold, and Redis gets that
   lab.onEnd(() => alone.close());
   await eventually(async () => expect(await alone.inspect('unasked')).toMatchObject({ locked: true, released: true }));
 });
+
+it('With a fallback, a minHold outlasts an old session that has its key on PostgreSQL during the failover', async () => {
+  const redis = await startRedis();
+  const [keeper, other] = [await Instance.start(lab, redis, 'a'), await Instance.start(lab, redis, 'b')];
+  // The server keeps the session of a broken connection, with its locks, until its timeout.
+  const oldSession = await lab.open();
+  expect(await oldSession.acquire('held', 'gone', TTL_MS)).toMatchObject({ acquired: true });
+  await keeper.hold('held');
+  await keeper.store.release('held', 'owner', TTL_MS);
+  keeper.redis = other.redis = 'down';
+  await report(keeper, other, keeper, other);
+  await oldSession.close();
+  await changeTo('POSTGRES', keeper, other);
+  expect(await attempt(other)).toMatchObject({ acquired: false, released: true });
+});

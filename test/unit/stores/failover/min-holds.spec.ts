@@ -47,6 +47,31 @@ describe('A `minHold` that only Redis has', () => {
     expect(holds.findOldestGeneration()).toBe(1);
   });
 
+  it('is remembered while its key has a holder on PostgreSQL, and copied after that', async () => {
+    const { holds, postgres, runtime } = await setUp();
+    await postgres.acquire('a', 'broken connection', 1000);
+    holds.keptOnRedis('a', HOUR_MS, 1);
+    expect(await holds.copyToPostgres()).toBe(false);
+    await runtime.advance(1000);
+    expect(await holds.copyToPostgres()).toBe(true);
+    expect(await postgres.inspect('a')).toMatchObject({ released: true, remainingMs: HOUR_MS - 1000 });
+  });
+
+  it('is remembered if its lock on PostgreSQL has ended before the release', async () => {
+    const { holds, postgres } = await setUp();
+    holds.keptOnRedis('a', HOUR_MS, 1);
+    postgres.release = async () => false;
+    expect(await holds.copyToPostgres()).toBe(false);
+    expect(holds.findOldestGeneration()).toBe(1);
+  });
+
+  it('counts as copied if PostgreSQL keeps its key already', async () => {
+    const { holds } = await setUp(['a']);
+    holds.keptOnRedis('a', HOUR_MS, 1);
+    expect(await holds.copyToPostgres()).toBe(true);
+    expect(holds.findOldestGeneration()).toBe(NO_GENERATION);
+  });
+
   it('is neither counted nor copied after its end', async () => {
     const { holds, postgres, runtime } = await setUp();
     holds.keptOnRedis('a', 1000, 1);

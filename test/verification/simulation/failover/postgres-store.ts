@@ -29,6 +29,7 @@ interface Query {
 const QUERY_TIMEOUT_MS = 150;
 const RECONNECT_DELAY_MS = 20;
 const HEARTBEAT_MS = 100;
+const REFUSED: AcquireResult = { acquired: false };
 
 /** The Postgres store of one instance. It has one session, sends one query at a time, and loses all locks with the session. */
 export class SimulatedPostgresStore implements FallbackStore {
@@ -39,6 +40,8 @@ export class SimulatedPostgresStore implements FallbackStore {
   readonly takesTurns = true;
   /** Rises when a query can't be sent, or the session is lost. */
   failures = 0;
+  /** Rises when a `minHold` can't be copied, because another session holds its key. */
+  refusedCopies = 0;
   /** When each successful report was sent. */
   readonly reportTimes: number[] = [];
   /** Resolves with the first session, or when the first connection has failed. */
@@ -63,12 +66,19 @@ export class SimulatedPostgresStore implements FallbackStore {
 
   /** A fallback calls this only to keep the key after a release. */
   async acquire(key: string, owner: string, ttlMs: number): Promise<AcquireResult> {
-    if (this.#locks.has(key)) return { acquired: false };
+    if (this.#locks.has(key)) return REFUSED;
     const lock = this.#addLock(key, owner, ttlMs);
-    const token = await this.#query((session) => this.server.acquire(session, key)).catch(() => undefined);
-    if (token !== undefined) return { acquired: true, fencingToken: token };
-    this.#removeLock(lock);
-    return { acquired: false };
+    const result = await this.#query((session) => this.#acquireOnServer(session, key)).catch(() => REFUSED);
+    if (!result.acquired) this.#removeLock(lock);
+    return result;
+  }
+
+  #acquireOnServer(session: Session, key: string): AcquireResult {
+    const fencingToken = this.server.acquire(session, key);
+    if (fencingToken !== undefined) return { acquired: true, fencingToken };
+    if (this.server.inspect(key).released) return { acquired: false, released: true };
+    this.refusedCopies++;
+    return REFUSED;
   }
 
   async acquireInState(
