@@ -116,6 +116,19 @@ export const KNOWN_LIMITS: readonly KnownLimit[] = [
     },
   },
   {
+    name: 'the check passes at first in a downtime after a run that was not recorded',
+    reason:
+      'The stored next time has a mark, and only an instance calculates later ones. Then the job becomes overdue.',
+    rules: ['the check passes in a downtime'],
+    example: { scenario: 'history fails', seed: 80 },
+    applies: (at, seen) => {
+      const success = seen.runs.findLast(({ result, until }) => result === 'done' && until < at);
+      const stoppedAt = Math.max(...seen.lives.filter(({ from }) => from < at).map(({ until }) => until));
+      if (!success || !findHistoryFailure(seen, success.until, stoppedAt)) return false;
+      return at < success.until + 2 * success.life.schedule.everyMs + PATIENCE_MS;
+    },
+  },
+  {
     name: 'the check passes at first after a job is resumed in a downtime',
     reason: 'Only an instance calculates the times around a pause. The check fails when the job is overdue.',
     rules: ['the check passes in a downtime'],
