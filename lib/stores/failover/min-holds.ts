@@ -15,6 +15,8 @@ interface MinHold {
   readonly until: number;
   /** The `generation` of the `RestartGuard` in which Redis has last confirmed the lock. */
   readonly generation: number;
+  /** The token of the lock. */
+  readonly token: number;
 }
 
 /**
@@ -40,9 +42,14 @@ export class MinHolds {
   ) {}
 
   /** Records that a released key stays taken on Redis for `keepForMs` from now. */
-  keptOnRedis(key: string, keepForMs: number, generation: number): void {
+  keptOnRedis(key: string, keepForMs: number, { generation, token }: Omit<MinHold, 'until'>): void {
     if (++this.#added % SWEEP_EVERY === 0) this.#sweep();
-    this.#onlyOnRedis.set(key, { until: this.runtime.clock.monotonic() + keepForMs, generation });
+    this.#onlyOnRedis.set(key, { until: this.runtime.clock.monotonic() + keepForMs, generation, token });
+  }
+
+  /** Records that Redis has granted a key. So a forced release has ended its `minHold`, if it had one. */
+  grantedOnRedis(key: string): void {
+    this.#onlyOnRedis.delete(key);
   }
 
   /** Returns the oldest generation of the keys that only Redis has, or Infinity if there are none. */
@@ -60,7 +67,7 @@ export class MinHolds {
   }
 
   /**
-   * Copies all keys that only Redis has, also if some fail, and returns whether PostgreSQL has them all. Name the
+   * Copies all keys that only Redis has, also if some fail, and returns whether none is left. Name the
    * servers of Redis only if they work: otherwise they may have missed a release.
    */
   async copyToPostgres(servers?: readonly RedisIdentity[]): Promise<boolean> {
@@ -135,11 +142,19 @@ export class MinHolds {
     const owner = ownerPrefix + this.runtime.random.id();
     const remainingMs = Math.max(1, hold.until - this.runtime.clock.monotonic());
     // With a short ttl, because the server keeps the session of a frozen process for the longest ttl.
-    const result = await this.postgres.acquire(key, owner, Math.min(remainingMs, MAX_KEEP_TTL_MS));
-    // A holder there doesn't keep the key for this time. It can be the session of a broken connection, which ends soon.
-    const isKept = result.acquired ? await this.postgres.release(key, owner, remainingMs) : result.released === true;
-    if (isKept && this.#onlyOnRedis.get(key) === hold) this.#onlyOnRedis.delete(key);
-    return isKept;
+    const { acquired } = await this.postgres.acquire(key, owner, Math.min(remainingMs, MAX_KEEP_TTL_MS));
+    const isSettled = await (acquired ? this.postgres.release(key, owner, remainingMs) : this.#needsNoCopy(key, hold));
+    if (isSettled && this.#onlyOnRedis.get(key) === hold) this.#onlyOnRedis.delete(key);
+    return isSettled;
+  }
+
+  /**
+   * Whether PostgreSQL keeps the key already, or has a later lock, as after a forced release. An earlier lock belongs to
+   * the session of a broken connection, which can end before the `minHold`.
+   */
+  async #needsNoCopy(key: string, { token }: MinHold): Promise<boolean> {
+    const { released = false, fencingToken = 0 } = await this.postgres.inspect!(key);
+    return released || fencingToken > token;
   }
 
   #sweep(): void {

@@ -431,3 +431,17 @@ it('With a fallback, a minHold outlasts an old session that has its key on Postg
   await changeTo('POSTGRES', keeper, other);
   expect(await attempt(other)).toMatchObject({ acquired: false, released: true });
 });
+
+it('With a fallback, a minHold that was released by force delays no failover once the next lock has moved', async () => {
+  const redis = await startRedis();
+  const [keeper, next] = [await Instance.start(lab, redis, 'a'), await Instance.start(lab, redis, 'b')];
+  await keeper.hold('held');
+  await keeper.store.release('held', 'owner', TTL_MS);
+  await next.store.forceRelease!('held');
+  await next.hold('held');
+  keeper.redis = next.redis = 'down';
+  // The second report changes the state, so the next holder is the first to take the key on PostgreSQL.
+  await report(keeper, next, next);
+  await changeTo('POSTGRES', keeper, next);
+  expect(await next.store.renew('held', 'owner', TTL_MS)).toBe(true);
+});

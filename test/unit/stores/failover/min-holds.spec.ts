@@ -1,9 +1,12 @@
 import { describe, expect, it } from '@jest/globals';
 import { MinHolds } from '../../../../lib/stores/failover/min-holds.js';
-import { FailoverSetup } from './stand-ins.js';
+import { FailoverSetup, tokenOf } from './stand-ins.js';
 
 const HOUR_MS = 3_600_000;
 const NO_GENERATION = Number.POSITIVE_INFINITY;
+
+/** Its token is above all that the stand-ins give out. */
+const lockOf = (generation: number) => ({ generation, token: Number.MAX_SAFE_INTEGER });
 
 /** `kept` has the keys whose `minHold` is on PostgreSQL. */
 async function setUp(kept: readonly string[] = []) {
@@ -20,7 +23,7 @@ async function setUp(kept: readonly string[] = []) {
 describe('A `minHold` that only Redis has', () => {
   it('is copied to PostgreSQL with its remaining time, and then forgotten', async () => {
     const { holds, postgres, runtime } = await setUp();
-    holds.keptOnRedis('a', HOUR_MS, 1);
+    holds.keptOnRedis('a', HOUR_MS, lockOf(1));
     await runtime.advance(1000);
     await holds.copyToPostgres();
     expect(await postgres.inspect('a')).toMatchObject({ released: true, remainingMs: HOUR_MS - 1000 });
@@ -29,9 +32,9 @@ describe('A `minHold` that only Redis has', () => {
 
   it('is remembered if it begins while an earlier one of its key is copied', async () => {
     const { holds, postgres, runtime } = await setUp();
-    holds.keptOnRedis('a', 1000, 1);
+    holds.keptOnRedis('a', 1000, lockOf(1));
     const copied = holds.copyToPostgres();
-    holds.keptOnRedis('a', HOUR_MS, 2);
+    holds.keptOnRedis('a', HOUR_MS, lockOf(2));
     await copied;
     expect(holds.findOldestGeneration()).toBe(2);
     await runtime.advance(1000);
@@ -41,7 +44,7 @@ describe('A `minHold` that only Redis has', () => {
 
   it('is remembered if its copy fails', async () => {
     const { holds, postgres } = await setUp();
-    holds.keptOnRedis('a', HOUR_MS, 1);
+    holds.keptOnRedis('a', HOUR_MS, lockOf(1));
     postgres.release = () => Promise.reject(new Error('PostgreSQL is down'));
     await expect(holds.copyToPostgres()).rejects.toThrow('PostgreSQL is down');
     expect(holds.findOldestGeneration()).toBe(1);
@@ -50,16 +53,36 @@ describe('A `minHold` that only Redis has', () => {
   it('is remembered while its key has a holder on PostgreSQL, and copied after that', async () => {
     const { holds, postgres, runtime } = await setUp();
     await postgres.acquire('a', 'broken connection', 1000);
-    holds.keptOnRedis('a', HOUR_MS, 1);
+    holds.keptOnRedis('a', HOUR_MS, lockOf(1));
     expect(await holds.copyToPostgres()).toBe(false);
     await runtime.advance(1000);
     expect(await holds.copyToPostgres()).toBe(true);
     expect(await postgres.inspect('a')).toMatchObject({ released: true, remainingMs: HOUR_MS - 1000 });
   });
 
+  it('is forgotten if a later lock has its key on PostgreSQL', async () => {
+    const { holds, postgres } = await setUp();
+    const laterToken = tokenOf(await postgres.acquire('a', 'next holder', 1000));
+    holds.keptOnRedis('a', HOUR_MS, { generation: 1, token: laterToken - 1 });
+    expect(await holds.copyToPostgres()).toBe(true);
+    expect(holds.findOldestGeneration()).toBe(NO_GENERATION);
+  });
+
+  it('does not return after a forced release, once this instance has had the key again', async () => {
+    const { failover, postgres } = await setUp();
+    const { store } = failover;
+    await store.acquire('a', 'first', 1000);
+    await store.release('a', 'first', HOUR_MS);
+    await store.forceRelease!('a');
+    expect(await store.acquire('a', 'second', 1000)).toMatchObject({ acquired: true });
+    await store.release('a', 'second');
+    await failover.changeTo('DRAINING');
+    expect(await postgres.inspect('a')).toMatchObject({ locked: false });
+  });
+
   it('is remembered if its lock on PostgreSQL has ended before the release', async () => {
     const { holds, postgres } = await setUp();
-    holds.keptOnRedis('a', HOUR_MS, 1);
+    holds.keptOnRedis('a', HOUR_MS, lockOf(1));
     postgres.release = async () => false;
     expect(await holds.copyToPostgres()).toBe(false);
     expect(holds.findOldestGeneration()).toBe(1);
@@ -67,21 +90,21 @@ describe('A `minHold` that only Redis has', () => {
 
   it('counts as copied if PostgreSQL keeps its key already', async () => {
     const { holds } = await setUp(['a']);
-    holds.keptOnRedis('a', HOUR_MS, 1);
+    holds.keptOnRedis('a', HOUR_MS, lockOf(1));
     expect(await holds.copyToPostgres()).toBe(true);
     expect(holds.findOldestGeneration()).toBe(NO_GENERATION);
   });
 
   it('is neither counted nor copied after its end', async () => {
     const { holds, postgres, runtime } = await setUp();
-    holds.keptOnRedis('a', 1000, 1);
-    holds.keptOnRedis('b', HOUR_MS, 2);
+    holds.keptOnRedis('a', 1000, lockOf(1));
+    holds.keptOnRedis('b', HOUR_MS, lockOf(2));
     await runtime.advance(1000);
     await holds.copyToPostgres();
     expect(await postgres.inspect('a')).toMatchObject({ locked: false });
-    holds.keptOnRedis('a', 1000, 1);
-    holds.keptOnRedis('c', HOUR_MS, 3);
-    holds.keptOnRedis('d', HOUR_MS, 2);
+    holds.keptOnRedis('a', 1000, lockOf(1));
+    holds.keptOnRedis('c', HOUR_MS, lockOf(3));
+    holds.keptOnRedis('d', HOUR_MS, lockOf(2));
     await runtime.advance(1000);
     expect(holds.findOldestGeneration()).toBe(2);
   });
@@ -95,7 +118,7 @@ describe('A `minHold` that only Redis has', () => {
       timers: runtime.timers,
       random: runtime.random,
     });
-    for (; nowMs < 5000; nowMs++) holds.keptOnRedis(`key ${nowMs}`, 1, 1);
+    for (; nowMs < 5000; nowMs++) holds.keptOnRedis(`key ${nowMs}`, 1, lockOf(1));
     // At the first moment none has ended, so the result has all that are still in memory.
     nowMs = 0;
     expect(holds.findUncopied().size).toBeLessThan(2000);
@@ -103,8 +126,8 @@ describe('A `minHold` that only Redis has', () => {
 
   it('is copied as outdated only if it is from an earlier generation, and at most 500 at a time', async () => {
     const { holds } = await setUp();
-    holds.keptOnRedis('current', HOUR_MS, 2);
-    for (let index = 0; index <= 500; index++) holds.keptOnRedis(`outdated ${index}`, HOUR_MS, 1);
+    holds.keptOnRedis('current', HOUR_MS, lockOf(2));
+    for (let index = 0; index <= 500; index++) holds.keptOnRedis(`outdated ${index}`, HOUR_MS, lockOf(1));
     await holds.copyOutdatedToPostgres(2);
     expect(holds.findOldestGeneration()).toBe(1);
     await holds.copyOutdatedToPostgres(2);

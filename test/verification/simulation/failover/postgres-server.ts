@@ -160,8 +160,10 @@ export class SimulatedPostgres {
   }
 
   inspect(key: string): LockState {
-    const remainingMs = Math.ceil((this.#fences.get(key) ?? NO_FENCE).keptUntil - this.nowMs);
-    return remainingMs > 0 ? { locked: true, released: true, remainingMs } : { locked: this.#lock(key) !== undefined };
+    const { keptUntil, token: fencingToken } = this.#fences.get(key) ?? NO_FENCE;
+    const remainingMs = Math.ceil(keptUntil - this.nowMs);
+    if (remainingMs > 0) return { locked: true, released: true, remainingMs, fencingToken };
+    return { locked: this.#lock(key) !== undefined, fencingToken };
   }
 
   listKeptKeys(exceptOwnerPrefix: string): string[] {

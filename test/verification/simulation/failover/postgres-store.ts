@@ -76,8 +76,7 @@ export class SimulatedPostgresStore implements FallbackStore {
   #acquireOnServer(session: Session, key: string): AcquireResult {
     const fencingToken = this.server.acquire(session, key);
     if (fencingToken !== undefined) return { acquired: true, fencingToken };
-    if (this.server.inspect(key).released) return { acquired: false, released: true };
-    this.refusedCopies++;
+    if (!this.server.inspect(key).released) this.refusedCopies++;
     return REFUSED;
   }
 
