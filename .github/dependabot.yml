@@ -31,8 +31,16 @@ updates:
         update-types: ['version-update:semver-major']
       - dependency-name: '@opentelemetry/*'
         update-types: ['version-update:semver-major']
-      - dependency-name: '@stryker-mutator/*'
+      - dependency-name: '@apollo/server'
         update-types: ['version-update:semver-major']
+      - dependency-name: dependency-cruiser
+        update-types: ['version-update:semver-major']
+      - dependency-name: fast-check
+        update-types: ['version-update:semver-major']
+      - dependency-name: rollup
+        update-types: ['version-update:semver-major']
+      - dependency-name: '@nats-io/transport-node'
+        versions: ['>=3.5']
       - dependency-name: amqp-connection-manager
         update-types: ['version-update:semver-major']
       - dependency-name: graphql

@@ -40,7 +40,7 @@ describe('A custom transport', () => {
     }
     const [server, context, sent] = [new Logging({}), {}, [] as unknown[]];
     const answers = watchAnswers(server as any);
-    server.handleRequest(
+    void server.handleRequest(
       context,
       async () => of('paid'),
       (packet: unknown) => void sent.push(packet),
