@@ -24,7 +24,7 @@ jobs:
         # The upgrade tests build the released commits.
         with: { fetch-depth: 0 }
       - uses: actions/setup-node@6044e13b5dc448c55e2357c09f80417699197238 # v6.2.0
-        with: { node-version: 20, cache: npm }
+        with: { node-version: 26, cache: npm }
       - uses: ./.github/actions/test-programs
       - run: npm ci --no-audit --no-fund
       - run: npm run test:release -- --shard=${{ matrix.shard }}/${{ strategy.job-total }}

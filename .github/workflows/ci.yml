@@ -23,7 +23,7 @@ jobs:
     steps:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
       - uses: actions/setup-node@6044e13b5dc448c55e2357c09f80417699197238 # v6.2.0
-        with: { node-version: 22, cache: npm }
+        with: { node-version: 26, cache: npm }
       - run: npm ci --no-audit --no-fund
       - run: npm run lint
       - run: npm run typecheck
@@ -38,7 +38,7 @@ jobs:
       matrix:
         include:
           - { node: 20, redis: 'redis:6.2', postgres: 14 }
-          - { node: 20, redis: 'redis:7', postgres: 15, long: true }
+          - { node: 26, redis: 'redis:7', postgres: 15, long: true }
           - { node: 22, redis: 'redis:8', postgres: 16 }
           - { node: 24, redis: 'valkey/valkey:8', postgres: 17 }
           - { node: 26, redis: 'valkey/valkey:9', postgres: 18 }
@@ -91,7 +91,7 @@ jobs:
     steps:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
       - uses: actions/setup-node@6044e13b5dc448c55e2357c09f80417699197238 # v6.2.0
-        with: { node-version: 22, cache: npm }
+        with: { node-version: 26, cache: npm }
       - run: npm ci --no-audit --no-fund
       - run: npm start -- --once
       - name: Install Redis and PostgreSQL with Homebrew

@@ -20,7 +20,7 @@ jobs:
     steps:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
       - uses: actions/setup-node@6044e13b5dc448c55e2357c09f80417699197238 # v6.2.0
-        with: { node-version: 24 }
+        with: { node-version: 26 }
       - name: Compare the tag with the version of the package
         run: |
           version=$(node -p 'require("./package.json").version')
@@ -43,9 +43,9 @@ jobs:
     permissions:
       id-token: write
     steps:
-      # Trusted publishing needs npm 11.5.1, which comes with Node 24.
+      # Trusted publishing needs npm 11.5.1 or later.
       - uses: actions/setup-node@6044e13b5dc448c55e2357c09f80417699197238 # v6.2.0
-        with: { node-version: 24 }
+        with: { node-version: 26 }
       - uses: actions/download-artifact@37930b1c2abaa49bbe596cd826c3c89aef350131 # v7.0.0
         with: { name: package }
       - run: npm publish ./*.tgz --provenance --access public
