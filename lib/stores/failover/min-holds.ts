@@ -67,15 +67,15 @@ export class MinHolds {
   }
 
   /**
-   * Copies all keys that only Redis has, also if some fail, and returns whether none is left. Name the
-   * servers of Redis only if they work: otherwise they may have missed a release.
+   * Copies all keys that only Redis has, also if some fail. Name its servers only if they work: otherwise they may have
+   * missed a release.
    */
-  async copyToPostgres(servers?: readonly RedisIdentity[]): Promise<boolean> {
+  async copyToPostgres(servers?: readonly RedisIdentity[]): Promise<void> {
     this.#sweep();
     const ownerPrefix = servers ? toOwnerPrefix(servers) : '';
     const copies = [...this.#onlyOnRedis].map(([key, hold]) => this.#keepOnPostgres(key, hold, ownerPrefix));
     await Promise.allSettled(copies);
-    return (await Promise.all(copies)).every(Boolean);
+    await Promise.all(copies);
   }
 
   /** Copies some of the keys from before this generation, so that a restarted server need not wait for their end. */
@@ -138,23 +138,10 @@ export class MinHolds {
     return 0;
   }
 
-  async #keepOnPostgres(key: string, hold: MinHold, ownerPrefix: string): Promise<boolean> {
-    const owner = ownerPrefix + this.runtime.random.id();
+  async #keepOnPostgres(key: string, hold: MinHold, ownerPrefix: string): Promise<void> {
     const remainingMs = Math.max(1, hold.until - this.runtime.clock.monotonic());
-    // With a short ttl, because the server keeps the session of a frozen process for the longest ttl.
-    const { acquired } = await this.postgres.acquire(key, owner, Math.min(remainingMs, MAX_KEEP_TTL_MS));
-    const isSettled = await (acquired ? this.postgres.release(key, owner, remainingMs) : this.#needsNoCopy(key, hold));
-    if (isSettled && this.#onlyOnRedis.get(key) === hold) this.#onlyOnRedis.delete(key);
-    return isSettled;
-  }
-
-  /**
-   * Whether PostgreSQL keeps the key already, or has a later lock, as after a forced release. An earlier lock belongs to
-   * the session of a broken connection, which can end before the `minHold`.
-   */
-  async #needsNoCopy(key: string, { token }: MinHold): Promise<boolean> {
-    const { released = false, fencingToken = 0 } = await this.postgres.inspect!(key);
-    return released || fencingToken > token;
+    await this.postgres.copyMinHold(key, ownerPrefix + this.runtime.random.id(), hold.token, remainingMs);
+    if (this.#onlyOnRedis.get(key) === hold) this.#onlyOnRedis.delete(key);
   }
 
   #sweep(): void {

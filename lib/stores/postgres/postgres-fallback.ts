@@ -6,6 +6,7 @@ import { toExactKey, toResult } from './query-results.js';
 import type { Row } from './session/pg-client.js';
 import {
   ACQUIRE_IN_STATE,
+  COPY_MIN_HOLD,
   MARK_POSTGRES_ONLY,
   MIGRATE,
   MIGRATE_HELD,
@@ -92,6 +93,12 @@ export class PostgresFallback {
     const outcome = await this.locks.acquire(key, owner, ttlMs, attempt);
     if ('heldHere' in outcome) return outcome.heldHere.owner === owner;
     return isOtherState(outcome.row) ? undefined : outcome.row['token'] != null;
+  }
+
+  async copyMinHold(key: string, owner: string, fencingToken: number, keepForMs: number): Promise<void> {
+    const { lock } = this.locks.connection.idOf(key);
+    const values = { id: lock, key: readableKey(key), owner, token: fencingToken, ms: keepForMs };
+    await this.locks.query(key, COPY_MIN_HOLD, values);
   }
 
   async renewAs(key: string, owner: string, ttlMs: number, postgresOnly: boolean): Promise<boolean | undefined> {

@@ -1,6 +1,7 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import type { FallbackStore, InstanceReport } from '../../../lib/stores/fallback-store.js';
 import type { FailoverState } from '../../../lib/stores/lock-store.js';
+import { eventually } from '../../support/eventually.js';
 import { SimulatedPostgres } from '../../verification/simulation/failover/postgres-server.js';
 import { SimulatedPostgresStore } from '../../verification/simulation/failover/postgres-store.js';
 import { NetworkLink } from '../../verification/simulation/network-link.js';
@@ -179,6 +180,40 @@ describe.each([
     expect((await to('REDIS')).state).toBe('REDIS');
     expect([await a.listKeptKeys!('other'), await a.listKeptKeys!('own')]).toEqual([['k'], []]);
     expect(await a.inspect!('k')).toMatchObject({ locked: true, released: true });
+  });
+
+  it('copies a minHold while an earlier lock has its key, and keeps it after that lock', async () => {
+    const { epoch } = await to('DRAINING');
+    expect(await b.reserve(epoch, 'k', 'outdated', TTL_MS, 5)).toBe(true);
+    await a.copyMinHold('k', 'keeper', 6, TTL_MS);
+    await b.release('k', 'outdated');
+    await to('POSTGRES');
+    expect(await b.acquireInState('POSTGRES', 'k', 'next', TTL_MS)).toMatchObject({ acquired: false });
+    expect([await a.listKeptKeys!('other'), await a.listKeptKeys!('keep')]).toEqual([['k'], []]);
+  });
+
+  it('copies no minHold that a later lock has replaced', async () => {
+    const { epoch } = await to('DRAINING');
+    expect(await b.reserve(epoch, 'k', 'later', TTL_MS, 7)).toBe(true);
+    await a.copyMinHold('k', 'keeper', 6, TTL_MS);
+    expect(await b.migrate(epoch, 'k', 'later', TTL_MS, 7)).toBe(true);
+    await b.release('k', 'later');
+    expect(await a.inspect!('k')).toMatchObject({ locked: false });
+  });
+
+  it('copies a minHold after one that has ended, even if that had a higher token', async () => {
+    await a.copyMinHold('k', 'first', 7, 1);
+    await eventually(async () => expect(await a.inspect!('k')).toMatchObject({ locked: false }));
+    await a.copyMinHold('k', 'second', 6, TTL_MS);
+    expect(await a.inspect!('k')).toMatchObject({ released: true, fencingToken: 7 });
+  });
+
+  it.each(['reserve', 'migrate'] as const)('lets %s replace a minHold only with a later lock', async (method) => {
+    const { epoch } = await to('DRAINING');
+    await a.copyMinHold('k', 'keeper', 6, TTL_MS);
+    expect(await b[method](epoch, 'k', 'same', TTL_MS, 6)).toBe(false);
+    expect(await b[method](epoch, 'k', 'later', TTL_MS, 7)).toBe(true);
+    expect(await a.listKeptKeys!('other')).toEqual([]);
   });
 
   it.each(['reserve', 'migrate'] as const)('lets %s take a free key in one epoch of DRAINING', async (method) => {

@@ -1,5 +1,5 @@
 import { after, batched, type CallStatement } from '../session/statement.js';
-import { CLOCK_US, grant, keptMsOf } from './expressions.js';
+import { CLOCK_US, grant, inMs, keptMsOf } from './expressions.js';
 import { ATTEMPT_PARAMETERS } from './lock-statements.js';
 import type { SqlNames } from './schema.js';
 
@@ -77,7 +77,8 @@ const MIGRATION_PARAMETERS = {
 /**
  * Returns a statement that takes over a lock that its owner holds on Redis, with its token, in the expected epoch of
  * DRAINING. With `needs_mark`, it marks the lock as held by Postgres only. If this session holds the lock already and it
- * was released by force, its row has a `kept_until`, and it stays released.
+ * was released by force, its row has a `kept_until`, and it stays released. Otherwise, it replaces the `minHold` of an
+ * earlier lock, which a release by force has ended on Redis.
  */
 function migrate(name: string, isHeld: boolean): CallStatement<typeof MIGRATION_PARAMETERS> {
   return batched({
@@ -92,7 +93,7 @@ granted as (
   select id, key, owner, redis_token from attempt where locked
   on conflict (id) do update
     set token = greatest(fence.token, excluded.token), key = excluded.key, owner = excluded.owner, kept_until = null
-    where fence.kept_until is null ${isHeld ? '' : 'or fence.kept_until <= clock_timestamp()'}
+    where fence.kept_until is null ${isHeld ? '' : 'or fence.kept_until <= clock_timestamp() or fence.token < excluded.token'}
   returning id, token
 ),
 ${markAndLock(names, 'needs_mark', isHeld ? 'true' : undefined)}`,
@@ -101,6 +102,29 @@ ${markAndLock(names, 'needs_mark', isHeld ? 'true' : undefined)}`,
 
 export const MIGRATE = migrate('lock_migrate', false);
 export const MIGRATE_HELD = migrate('lock_migrate_held', true);
+
+/**
+ * Keeps a key that was released on Redis, unless a later lock has replaced its `minHold`. It takes no advisory lock,
+ * because the session of a broken connection or of an outdated holder may have that for long. A `minHold` that has ended
+ * is no later lock, whatever its token: earlier releases take that from the clock of the server.
+ */
+export const COPY_MIN_HOLD = batched({
+  name: 'lock_copy_min_hold',
+  priority: 'low',
+  parameters: { ...ATTEMPT_PARAMETERS, token: 'bigint', ms: 'float8' },
+  key: 'id',
+  text: (requested, names) => `
+with ${requested},
+kept as (
+  insert into ${names.fences} as fence (id, key, owner, token, kept_until)
+  select id, key, owner, token, ${inMs('ms')} from requested
+  on conflict (id) do update
+    set token = greatest(fence.token, excluded.token), key = excluded.key, owner = excluded.owner,
+      kept_until = excluded.kept_until
+    where fence.token <= excluded.token or fence.kept_until <= clock_timestamp()
+)
+select place from requested`,
+});
 
 /**
  * Marks a held lock as held by Postgres only, unless it already is. It returns no row in any state but POSTGRES, and

@@ -120,17 +120,16 @@ describe('FailoverStore in DRAINING', () => {
     expect((await postgres.inspect('k')).owner).toBe('o');
   });
 
-  it('confirms only when PostgreSQL keeps all released keys, and takes each for a short ttl', async () => {
+  it('confirms only when PostgreSQL keeps all released keys', async () => {
     const setup = await FailoverSetup.start();
     const { store, postgres, runtime } = setup;
     await store.acquire('k', 'o', TTL_MS);
     await store.release('k', 'o', TTL_MS);
-    const acquire = jest.spyOn(postgres, 'acquire').mockRejectedValueOnce(new Error('connection reset'));
+    jest.spyOn(postgres, 'copyMinHold').mockRejectedValueOnce(new Error('connection reset'));
     await setup.changeTo('DRAINING');
     expect(postgres.confirmations).toEqual([]);
     await runtime.advance(250);
     expect(postgres.confirmations).toEqual(['pod']);
-    expect(acquire).toHaveBeenLastCalledWith('k', expect.any(String), 10_000);
     expect((await postgres.inspect('k')).locked).toBe(true);
   });
 

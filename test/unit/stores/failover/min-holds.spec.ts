@@ -1,12 +1,11 @@
 import { describe, expect, it } from '@jest/globals';
 import { MinHolds } from '../../../../lib/stores/failover/min-holds.js';
-import { FailoverSetup, tokenOf } from './stand-ins.js';
+import { FailoverSetup } from './stand-ins.js';
 
 const HOUR_MS = 3_600_000;
 const NO_GENERATION = Number.POSITIVE_INFINITY;
 
-/** Its token is above all that the stand-ins give out. */
-const lockOf = (generation: number) => ({ generation, token: Number.MAX_SAFE_INTEGER });
+const lockOf = (generation: number) => ({ generation, token: 1 });
 
 /** `kept` has the keys whose `minHold` is on PostgreSQL. */
 async function setUp(kept: readonly string[] = []) {
@@ -45,27 +44,9 @@ describe('A `minHold` that only Redis has', () => {
   it('is remembered if its copy fails', async () => {
     const { holds, postgres } = await setUp();
     holds.keptOnRedis('a', HOUR_MS, lockOf(1));
-    postgres.release = () => Promise.reject(new Error('PostgreSQL is down'));
+    postgres.copyMinHold = () => Promise.reject(new Error('PostgreSQL is down'));
     await expect(holds.copyToPostgres()).rejects.toThrow('PostgreSQL is down');
     expect(holds.findOldestGeneration()).toBe(1);
-  });
-
-  it('is remembered while its key has a holder on PostgreSQL, and copied after that', async () => {
-    const { holds, postgres, runtime } = await setUp();
-    await postgres.acquire('a', 'broken connection', 1000);
-    holds.keptOnRedis('a', HOUR_MS, lockOf(1));
-    expect(await holds.copyToPostgres()).toBe(false);
-    await runtime.advance(1000);
-    expect(await holds.copyToPostgres()).toBe(true);
-    expect(await postgres.inspect('a')).toMatchObject({ released: true, remainingMs: HOUR_MS - 1000 });
-  });
-
-  it('is forgotten if a later lock has its key on PostgreSQL', async () => {
-    const { holds, postgres } = await setUp();
-    const laterToken = tokenOf(await postgres.acquire('a', 'next holder', 1000));
-    holds.keptOnRedis('a', HOUR_MS, { generation: 1, token: laterToken - 1 });
-    expect(await holds.copyToPostgres()).toBe(true);
-    expect(holds.findOldestGeneration()).toBe(NO_GENERATION);
   });
 
   it('does not return after a forced release, once this instance has had the key again', async () => {
@@ -78,21 +59,6 @@ describe('A `minHold` that only Redis has', () => {
     await store.release('a', 'second');
     await failover.changeTo('DRAINING');
     expect(await postgres.inspect('a')).toMatchObject({ locked: false });
-  });
-
-  it('is remembered if its lock on PostgreSQL has ended before the release', async () => {
-    const { holds, postgres } = await setUp();
-    holds.keptOnRedis('a', HOUR_MS, lockOf(1));
-    postgres.release = async () => false;
-    expect(await holds.copyToPostgres()).toBe(false);
-    expect(holds.findOldestGeneration()).toBe(1);
-  });
-
-  it('counts as copied if PostgreSQL keeps its key already', async () => {
-    const { holds } = await setUp(['a']);
-    holds.keptOnRedis('a', HOUR_MS, lockOf(1));
-    expect(await holds.copyToPostgres()).toBe(true);
-    expect(holds.findOldestGeneration()).toBe(NO_GENERATION);
   });
 
   it('is neither counted nor copied after its end', async () => {

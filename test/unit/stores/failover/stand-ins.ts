@@ -149,6 +149,11 @@ export class FallbackStandIn extends MemoryStore implements FallbackStore {
     return (await this.renew(key, owner, ttlMs)) || (await this.acquire(key, owner, ttlMs)).acquired;
   }
 
+  async copyMinHold(key: string, owner: string, _fencingToken: number, keepForMs: number): Promise<void> {
+    await this.acquire(key, owner, keepForMs);
+    await this.release(key, owner, keepForMs);
+  }
+
   async renewAs(key: string, owner: string, ttlMs: number, postgresOnly: boolean): Promise<boolean | undefined> {
     if (postgresOnly && this.row.state !== 'POSTGRES') return undefined;
     if (!(await this.renew(key, owner, ttlMs))) return false;

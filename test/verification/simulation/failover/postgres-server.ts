@@ -131,7 +131,9 @@ export class SimulatedPostgres {
   #takeOver(session: Session, epoch: number, key: string, token: number, postgresOnly: boolean): boolean | undefined {
     if (this.#record.state !== 'DRAINING' || this.#record.epoch !== epoch) return undefined;
     const lock = this.#lock(key);
-    if ((lock && lock.session !== session) || this.inspect(key).released) return false;
+    const { released, fencingToken = 0 } = this.inspect(key);
+    const replacesMinHold = !lock && fencingToken < token;
+    if ((lock && lock.session !== session) || (released && !replacesMinHold)) return false;
     this.#locks.set(key, { session, postgresOnly });
     this.#writeFence(key, token);
     if (!lock) this.movedLocks++;
@@ -152,6 +154,13 @@ export class SimulatedPostgres {
     this.#locks.delete(key);
     if (keepForMs > 0) Object.assign(this.#fences.get(key)!, { keptUntil: this.nowMs + keepForMs, keptBy: owner });
     return true;
+  }
+
+  copyMinHold(key: string, owner: string, token: number, keepForMs: number): void {
+    const fence = this.#fences.get(key) ?? NO_FENCE;
+    const hasEndedMinHold = fence.keptUntil > 0 && fence.keptUntil <= this.nowMs;
+    if (fence.token > token && !hasEndedMinHold) return;
+    this.#fences.set(key, { token: Math.max(fence.token, token), keptUntil: this.nowMs + keepForMs, keptBy: owner });
   }
 
   /** Returns how many other instances wait for the key. */

@@ -40,7 +40,7 @@ export class SimulatedPostgresStore implements FallbackStore {
   readonly takesTurns = true;
   /** Rises when a query can't be sent, or the session is lost. */
   failures = 0;
-  /** Rises when a `minHold` can't be copied, because another session holds its key. */
+  /** Rises when 0.9.5 forgets a `minHold`, because another session holds its key. */
   refusedCopies = 0;
   /** When each successful report was sent. */
   readonly reportTimes: number[] = [];
@@ -64,7 +64,7 @@ export class SimulatedPostgresStore implements FallbackStore {
     server.releaseListeners.add((key, releasedBy) => releasedBy !== this.#session && this.#notify(key));
   }
 
-  /** A fallback calls this only to keep the key after a release. */
+  /** Only 0.9.5 calls this, to keep the key after a release. */
   async acquire(key: string, owner: string, ttlMs: number): Promise<AcquireResult> {
     if (this.#locks.has(key)) return REFUSED;
     const lock = this.#addLock(key, owner, ttlMs);
@@ -78,6 +78,10 @@ export class SimulatedPostgresStore implements FallbackStore {
     if (fencingToken !== undefined) return { acquired: true, fencingToken };
     if (!this.server.inspect(key).released) this.refusedCopies++;
     return REFUSED;
+  }
+
+  copyMinHold(key: string, owner: string, token: number, keepForMs: number): Promise<void> {
+    return this.#query(() => this.server.copyMinHold(key, owner, token, keepForMs));
   }
 
   async acquireInState(

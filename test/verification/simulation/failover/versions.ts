@@ -5,7 +5,7 @@ import { createFailover } from '../../../../lib/stores/failover/connect-failover
 import { FailoverLease } from '../../../../lib/stores/failover/failover-lease.js';
 import { RedlockStore } from '../../../../lib/stores/redis/redlock.store.js';
 
-const TODAY = { LockManager, RedlockStore, FailoverLease, createFailover, repeatsRefusedCopies: true };
+const TODAY = { LockManager, RedlockStore, FailoverLease, createFailover };
 const FILES = [
   'manager/lock-manager.js',
   'stores/redis/redlock.store.js',
@@ -23,6 +23,5 @@ export async function loadVersion(name: VersionName): Promise<Version> {
   const { commitFolder, LAST_RELEASE } = await import('../../../support/releases.js');
   const folder = commitFolder(LAST_RELEASE);
   const urls = FILES.map((file) => pathToFileURL(join(folder, 'dist/esm', file)).href);
-  // 0.9.5 forgets a `minHold` whose key has a holder on PostgreSQL.
-  return Object.assign({ repeatsRefusedCopies: false }, ...(await Promise.all(urls.map((url) => import(url)))));
+  return Object.assign({}, ...(await Promise.all(urls.map((url) => import(url)))));
 }
