@@ -208,13 +208,16 @@ describe.each([
     expect(await a.inspect!('k')).toMatchObject({ released: true, fencingToken: 7 });
   });
 
-  it.each(['reserve', 'migrate'] as const)('lets %s replace a minHold only with a later lock', async (method) => {
-    const { epoch } = await to('DRAINING');
-    await a.copyMinHold('k', 'keeper', 6, TTL_MS);
-    expect(await b[method](epoch, 'k', 'same', TTL_MS, 6)).toBe(false);
-    expect(await b[method](epoch, 'k', 'later', TTL_MS, 7)).toBe(true);
-    expect(await a.listKeptKeys!('other')).toEqual([]);
-  });
+  it.each(['reserve', 'migrate'] as const)(
+    'does not let %s replace a minHold, even with a higher token',
+    async (method) => {
+      const { epoch } = await to('DRAINING');
+      await a.copyMinHold('k', 'keeper', 6, TTL_MS);
+      // The token of a copy by 0.9.5 says nothing about its lock, so this holder may be an outdated one.
+      expect(await b[method](epoch, 'k', 'hung', TTL_MS, 7)).toBe(false);
+      expect(await a.listKeptKeys!('other')).toEqual(['k']);
+    },
+  );
 
   it.each(['reserve', 'migrate'] as const)('lets %s take a free key in one epoch of DRAINING', async (method) => {
     const { epoch } = await to('DRAINING');

@@ -432,24 +432,21 @@ it('With a fallback, a minHold outlasts an old session that has its key on Postg
   expect(await attempt(other)).toMatchObject({ acquired: false, released: true });
 });
 
-it.each(['the next lock', 'the minHold'])(
-  'With a fallback, a minHold that was released by force delays no failover if %s moves first',
-  async (first) => {
-    const redis = await startRedis();
-    const [keeper, next] = [await Instance.start(lab, redis, 'a'), await Instance.start(lab, redis, 'b')];
-    await keeper.hold('held');
-    await keeper.store.release('held', 'owner', TTL_MS);
-    await next.store.forceRelease!('held');
-    await next.hold('held');
-    keeper.redis = next.redis = 'down';
-    // The second report changes the state, so that instance is the first to take the key on PostgreSQL.
-    await (first === 'the next lock' ? report(keeper, next, next) : report(next, keeper, keeper));
-    await changeTo('POSTGRES', keeper, next);
-    expect(await next.store.renew('held', 'owner', TTL_MS)).toBe(true);
-  },
-);
+it('With a fallback, a minHold that was released by force delays no failover once the next lock has moved', async () => {
+  const redis = await startRedis();
+  const [keeper, next] = [await Instance.start(lab, redis, 'a'), await Instance.start(lab, redis, 'b')];
+  await keeper.hold('held');
+  await keeper.store.release('held', 'owner', TTL_MS);
+  await next.store.forceRelease!('held');
+  await next.hold('held');
+  keeper.redis = next.redis = 'down';
+  // The second report changes the state, so the next holder is the first to take the key on PostgreSQL.
+  await report(keeper, next, next);
+  await changeTo('POSTGRES', keeper, next);
+  expect(await next.store.renew('held', 'owner', TTL_MS)).toBe(true);
+});
 
-it('With a fallback, a holder that was released by force neither delays a failover nor ends a later minHold', async () => {
+it('With a fallback, an instance copies its minHold while its own outdated lock has the key', async () => {
   const redis = await startRedis();
   const [keeper, other] = [await Instance.start(lab, redis, 'a'), await Instance.start(lab, redis, 'b')];
   expect(await keeper.store.acquire('held', 'hung', TTL_MS)).toMatchObject({ acquired: true });

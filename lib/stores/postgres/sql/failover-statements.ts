@@ -77,8 +77,7 @@ const MIGRATION_PARAMETERS = {
 /**
  * Returns a statement that takes over a lock that its owner holds on Redis, with its token, in the expected epoch of
  * DRAINING. With `needs_mark`, it marks the lock as held by Postgres only. If this session holds the lock already and it
- * was released by force, its row has a `kept_until`, and it stays released. Otherwise, it replaces the `minHold` of an
- * earlier lock, which a release by force has ended on Redis.
+ * was released by force, its row has a `kept_until`, and it stays released.
  */
 function migrate(name: string, isHeld: boolean): CallStatement<typeof MIGRATION_PARAMETERS> {
   return batched({
@@ -93,7 +92,7 @@ granted as (
   select id, key, owner, redis_token from attempt where locked
   on conflict (id) do update
     set token = greatest(fence.token, excluded.token), key = excluded.key, owner = excluded.owner, kept_until = null
-    where fence.kept_until is null ${isHeld ? '' : 'or fence.kept_until <= clock_timestamp() or fence.token < excluded.token'}
+    where fence.kept_until is null ${isHeld ? '' : 'or fence.kept_until <= clock_timestamp()'}
   returning id, token
 ),
 ${markAndLock(names, 'needs_mark', isHeld ? 'true' : undefined)}`,

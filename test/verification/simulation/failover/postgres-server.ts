@@ -131,9 +131,7 @@ export class SimulatedPostgres {
   #takeOver(session: Session, epoch: number, key: string, token: number, postgresOnly: boolean): boolean | undefined {
     if (this.#record.state !== 'DRAINING' || this.#record.epoch !== epoch) return undefined;
     const lock = this.#lock(key);
-    const { released, fencingToken = 0 } = this.inspect(key);
-    const replacesMinHold = !lock && fencingToken < token;
-    if ((lock && lock.session !== session) || (released && !replacesMinHold)) return false;
+    if ((lock && lock.session !== session) || this.inspect(key).released) return false;
     this.#locks.set(key, { session, postgresOnly });
     this.#writeFence(key, token);
     if (!lock) this.movedLocks++;
