@@ -115,6 +115,9 @@ describe.each([
 
   it.each(['locked', 'unlocked'])('answers a request that awaits its job: %s', async (route) => {
     const [arrived, isClosing] = [deferred(), deferred()];
+    // Nest closes a worker of BullMQ before it waits for requests, also without this package.
+    const needsHook = createQueue === bullMq && route === 'unlocked';
+    const hooks = () => (needsHook ? { onModuleDestroy: (): Promise<unknown> => response } : {});
     const { app, close } = await startBusy((queue) => {
       @Controller()
       class Invoices {
@@ -132,7 +135,7 @@ describe.each([
         }
       }
       return { controllers: [Invoices] };
-    });
+    }, hooks);
     const response = fetch(`${await app.getUrl()}/${route}`, { headers: { connection: 'close' } });
     await arrived.promise;
     app.get(LockManager).context.shutdown.services.add({ stop: () => isClosing.resolve() });

@@ -5,7 +5,8 @@ import { root, runCommand } from '../../packed-package/run-command.js';
 
 /** For each range of Nest, a range of `@nestjs/schedule` that accepts it. */
 export const OTHER_VERSIONS: Readonly<Record<string, string>> = {
-  '10.0.0': '3',
+  // `@Interval` of version 3 calls a function that Node 23 has removed.
+  '10.0.0': '4',
   '10.4': '4',
   '11.0': '5',
   '11.1': '6',
