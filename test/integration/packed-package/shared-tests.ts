@@ -11,8 +11,13 @@ import { copyTests, NEST_TESTS, runVitest } from './test-runners.js';
 /**
  * The tests that every application with a Redis client has in common. Later tests run what earlier ones compiled.
  * `resolutions` has a value of `module` for each `moduleResolution`, beside the one in the `tsconfig.json` of the application.
+ * `nodeOfScheduler` is the version of Node for a scheduler that doesn't run on the current one.
  */
-export function testNestApplication(app: Application, resolutions: Readonly<Record<string, string>>): void {
+export function testNestApplication(
+  app: Application,
+  resolutions: Readonly<Record<string, string>>,
+  nodeOfScheduler?: string,
+): void {
   it('loads one copy of the package for require and import', () => app.node('identity.cjs'));
 
   it('compiles', () => app.tsc('-p', '.'));
@@ -23,7 +28,10 @@ export function testNestApplication(app: Application, resolutions: Readonly<Reco
 
   it('finds the promises behind an Observable of its rxjs', () => app.node('observables.cjs'));
 
-  it('knows the scheduled times of @nestjs/schedule', () => app.node('schedule.cjs', '@nestjs/schedule'));
+  it('knows the scheduled times of @nestjs/schedule', async () => {
+    const node = nodeOfScheduler ? await installNode(nodeOfScheduler, `${app.folder}/node`) : process.execPath;
+    await app.run(node, 'schedule.cjs', '@nestjs/schedule');
+  });
 
   it('reports its health to @nestjs/terminus', () => app.node('terminus.cjs'));
 
