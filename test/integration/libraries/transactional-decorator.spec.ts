@@ -64,6 +64,11 @@ class Invoices {
     await this.#add();
   }
 
+  @WithLock('invoice:{0}', { once: 'pay', rememberFor: '1d' })
+  async payOnce(id: string): Promise<void> {
+    await this.source.query('INSERT INTO payments VALUES ($1)', [id]);
+  }
+
   async #add(): Promise<void> {
     const [{ total }] = await this.source.query('SELECT total FROM totals');
     await this.source.query('UPDATE totals SET total = $1', [total + 1]);
@@ -207,5 +212,47 @@ describe('@WithLock and @Transactional of typeorm-transactional', () => {
   it('commit after the lock is released, if @WithLock is below @Transactional', async () => {
     await invoices.payInWrongOrder('a');
     expect(watch.ends).toEqual(['committed, free']);
+  });
+
+  describe('in an application that has started, and so watches these transactions', () => {
+    let started: INestApplicationContext;
+
+    beforeAll(async () => {
+      const module = await Test.createTestingModule({
+        imports: [DistributedLockModule.forRoot({ store: new MemoryStore() })],
+        providers: [Invoices, { provide: DataSource, useValue: source }],
+      }).compile();
+      started = await module.init();
+    });
+    afterAll(() => started.close());
+
+    it('repeat work with `once` if a caught error turns the commit into a rollback', async () => {
+      using _warning = jest.spyOn(process, 'emitWarning').mockReturnValue();
+      await runInTransaction(async () => {
+        await started.get(Invoices).payOnce('a');
+        await source.query('SELECT 1 / 0').catch(() => undefined);
+      });
+      expect(await payments()).toBe(0);
+
+      await runInTransaction(() => started.get(Invoices).payOnce('a'));
+      expect(await payments()).toBe(1);
+    });
+
+    it.each([
+      ['committed', undefined],
+      ['rolled back', FAILURE],
+    ])('free the key for the subscribers of a transaction that has %s', async (how, failure) => {
+      const subscriber = new EndWatch(started.get(LockManager));
+      source.subscribers.push(subscriber);
+      onTestFinished(() => void source.subscribers.pop());
+      const call = runInTransaction(async () => {
+        await started.get(LockManager).withLock('invoice:a', () => undefined);
+        expect(await started.get(LockManager).isLocked('invoice:a')).toBe(true);
+        if (failure) throw failure;
+      });
+
+      expect(await call.catch((error: unknown) => error)).toBe(failure);
+      expect(subscriber.ends).toEqual([`${how}, free`]);
+    });
   });
 });
