@@ -1,3 +1,5 @@
+import '../common/runtime-check.js';
+
 export {
   NestjsLocksStoreModule,
   type LocksStorageClass,

@@ -1,3 +1,4 @@
+import '../../common/runtime-check.js';
 import type { StoreSource } from '../lock-store.js';
 import { connectEtcd } from './connect-etcd.js';
 import { toEtcdSettings, type EtcdOptions } from './etcd.options.js';

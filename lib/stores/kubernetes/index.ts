@@ -1,3 +1,4 @@
+import '../../common/runtime-check.js';
 import type { StoreSource } from '../lock-store.js';
 import { connectKubernetes } from './connect-kubernetes.js';
 import { toKubernetesSettings, type KubernetesOptions } from './kubernetes.options.js';

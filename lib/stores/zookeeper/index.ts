@@ -1,3 +1,4 @@
+import '../../common/runtime-check.js';
 import type { StoreSource } from '../lock-store.js';
 import { connectZooKeeper } from './connect-zookeeper.js';
 import { toZooKeeperSettings, type ZooKeeperOptions } from './zookeeper.options.js';
