@@ -43,10 +43,8 @@ export class Loops {
   }
 
   #loopOf(job: Job, scope: SchedulerScope): Loop {
-    const loops = this.#loops.get(scope) ?? new Map<string, Loop>();
-    const loop = loops.get(recordIdOf(job)) ?? this.#begin(job, scope);
-    this.#loops.set(scope, loops.set(recordIdOf(job), loop));
-    return loop;
+    const loops = this.#loops.getOrInsertComputed(scope, () => new Map());
+    return loops.getOrInsertComputed(recordIdOf(job), () => this.#begin(job, scope));
   }
 
   #begin(job: Job, scope: SchedulerScope): Loop {

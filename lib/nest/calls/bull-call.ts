@@ -24,8 +24,8 @@ function callWithCallback(call: MethodCall): Promise<void> {
   const { args } = call;
   const done = args[1] as Done;
   const parameters = roleOf(call.method).lockParameters ?? [];
-  let report!: Done;
-  const reported = new Promise<Parameters<Done>>((resolve) => (report = (...outcome) => resolve(outcome)));
+  const { promise: reported, resolve } = Promise.withResolvers<Parameters<Done>>();
+  const report: Done = (...outcome) => resolve(outcome);
   args[1] = parameters.some(({ index }) => index === 1) ? undefined : report;
   return call
     .withLock(async (lock) => {

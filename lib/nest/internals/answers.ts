@@ -25,8 +25,8 @@ function patchHandleRequest(prototype: Required<NestServer>): void {
   prototype.handleRequest = function (context, produce, respond, ...further): unknown {
     // A custom transport can pass any value as the context.
     if (Object(context) !== context) return handleRequest.call(this, context, produce, respond, ...further);
-    let end!: () => void;
-    answers.set(context, new Promise((resolve) => (end = resolve)));
+    const { promise: ended, resolve: end } = Promise.withResolvers<void>();
+    answers.set(context, ended);
     const produceOrEnd = async (): Promise<unknown> => {
       try {
         return await produce();

@@ -22,8 +22,7 @@ export class CloseCalls {
   #state: 'single' | 'last hook failed' | 'overlapping' | 'closing' = 'single';
   #signal: string | undefined;
   #cancelLimit: (() => void) | undefined;
-  #onStoreClosed!: () => void;
-  readonly #storeClosed = new Promise<void>((resolve) => (this.#onStoreClosed = resolve));
+  readonly #storeClosed = Promise.withResolvers<void>();
 
   constructor(private readonly shutdown: ApplicationShutdown) {}
 
@@ -60,7 +59,7 @@ export class CloseCalls {
   async #outlastWork(): Promise<void> {
     this.#limitOtherCalls();
     await logFailure(this.shutdown.drain());
-    if (this.#state === 'closing' || this.shutdown.hasTasks) await this.#storeClosed;
+    if (this.#state === 'closing' || this.shutdown.hasTasks) await this.#storeClosed.promise;
   }
 
   /** A hook that runs twice may never settle, as when it awaits a past event. The store would keep the process alive. */
@@ -74,7 +73,7 @@ export class CloseCalls {
     this.#state = 'closing';
     this.#cancelLimit?.();
     await logFailure(this.shutdown.close(this.#signal));
-    this.#onStoreClosed();
+    this.#storeClosed.resolve();
   }
 }
 

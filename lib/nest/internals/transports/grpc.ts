@@ -23,8 +23,7 @@ export function grpcTransport(server: GrpcServer): Transport {
   const shutDown = (): Promise<unknown> | undefined => {
     const grpc = server.grpcClient;
     if (!grpc) return undefined;
-    const closed = shutdowns.get(grpc) ?? new Promise<Error | undefined>((resolve) => grpc.tryShutdown(resolve));
-    shutdowns.set(grpc, closed);
+    const closed = shutdowns.getOrInsertComputed(grpc, () => new Promise((resolve) => grpc.tryShutdown(resolve)));
     // With `gracefulShutdown`, Nest calls it again, and would never get its callback.
     grpc.tryShutdown = (callback) => void closed.then(callback);
     return closed;
