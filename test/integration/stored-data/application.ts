@@ -1,6 +1,6 @@
-import { Module, type Type } from '@nestjs/common';
+import { Inject, Injectable, Module, type Type } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import { Cron, ScheduleModule } from '@nestjs/schedule';
+import { Cron, Interval, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
 import type { LockManager, WithLockDecoratorOptions } from '../../../lib/index.js';
 import type { Contents } from './formats.js';
 import { api, type Store } from './stores.js';
@@ -8,9 +8,13 @@ import { api, type Store } from './stores.js';
 const HOURLY = '0 * * * *';
 const AT_FOUR = '0 4 * * *';
 const AT_HALF_PAST_FOUR = '30 4 * * *';
+const DAY_MS = 86_400_000;
 
 export interface Instance {
   readonly locks: LockManager;
+  get<T>(provider: Type<T>): T;
+  /** Does what the timer of an `@Interval` does when it is due, and resolves when the run has ended or was skipped. */
+  fireInterval(name: string): Promise<void>;
   close(): Promise<void>;
 }
 
@@ -27,7 +31,12 @@ export async function startInstance(store: Store, providers: Type[] = []): Promi
   const app = await NestFactory.createApplicationContext(AppModule, { logger: false, abortOnError: false });
   // Without them, the process may be a script, which catches up no runs.
   app.enableShutdownHooks(['SIGTERM']);
-  return { locks: app.get(api.LockManager), close: () => app.close() };
+  return {
+    locks: app.get(api.LockManager),
+    get: (provider) => app.get(provider),
+    fireInterval: (name) => app.get(SchedulerRegistry).getInterval(name)._onTimeout(),
+    close: () => app.close(),
+  };
 }
 
 /**
@@ -81,5 +90,81 @@ export function createJobs(contents: Contents, work: Work, nameOfHourly = 'Hourl
   if (contents.hasRecords) {
     jobs.push(job('Paused', AT_HALF_PAST_FOUR), job('GivenUp', HOURLY, { catchUp: { within: '55m', times: 'all' } }));
   }
+  if (contents.hasRunDetails) jobs.push(job('ByHand', AT_FOUR));
+  if (contents.hasClaims) {
+    jobs.push(job('Held', AT_FOUR, { minHold: '2h' }), createInterval('Spaced', work));
+    jobs.push(createCleanup(['files'], work), ...createSharedLoop(work));
+  }
   return contents.hasLongLoop ? [...jobs, LongLoop] : jobs;
+}
+
+export function createInterval(name: string, work: Work): Type {
+  class Job {
+    @Interval(name, DAY_MS)
+    @api.WithLock(name.toLowerCase())
+    async run(): Promise<void> {
+      await work(name, undefined);
+    }
+  }
+  return Object.defineProperty(Job, 'name', { value: name });
+}
+
+/** Returns a cron job without `@WithLock`, which takes each of these keys inside. */
+export function createCleanup(keys: readonly string[], work: Work): Type {
+  class Cleanup {
+    constructor(@Inject(api.LockManager) private readonly locks: LockManager) {}
+
+    @Cron(AT_FOUR, { timeZone: 'UTC' })
+    async run(): Promise<void> {
+      for (const key of keys) {
+        await this.locks
+          .withLock(key, () => work(`Cleanup ${key}`, undefined))
+          .catch((error: Error) => work(`Cleanup ${key} ${error.name}`, undefined));
+      }
+    }
+  }
+  return Cleanup;
+}
+
+/** Returns two cron jobs that make the same calls at the same time, and the service that they call. */
+function createSharedLoop(work: Work): Type[] {
+  class Regions {
+    @api.WithLock('region:{0}', { oncePerTick: true, catchUp: '55m' })
+    async run(region: string, caller: string): Promise<void> {
+      await work(`${caller} ${region}`, undefined);
+    }
+  }
+
+  @Injectable()
+  class Early {
+    constructor(private readonly regions: Regions) {}
+
+    @Cron(AT_FOUR, { timeZone: 'UTC' })
+    async tick(): Promise<void> {
+      for (const region of ['east', 'west']) await this.regions.run(region, 'Early');
+    }
+  }
+
+  @Injectable()
+  class Late {
+    constructor(private readonly regions: Regions) {}
+
+    @Cron(AT_FOUR, { timeZone: 'UTC' })
+    async tick(): Promise<void> {
+      for (const region of ['east', 'west']) {
+        await work(`Late before ${region}`, undefined);
+        await this.regions.run(region, 'Late');
+      }
+    }
+  }
+
+  return [Regions, Early, Late];
+}
+
+/** Up to 0.9.5, the name of the work for `a:b` was `a%3Ab`, which is now that of another call. */
+export class Mailer {
+  @api.WithLock('mail', { once: '{0}', rememberFor: '1d' })
+  async send(_id: string): Promise<string> {
+    return 'ran';
+  }
 }

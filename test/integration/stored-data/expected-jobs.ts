@@ -1,4 +1,4 @@
-import type { JobStatus } from '../../../lib/index.js';
+import type { JobRun, JobStatus } from '../../../lib/index.js';
 import type { Contents } from './formats.js';
 
 /** The status of a job in few words. Lists are latest first, except for `givenUp` and `notDone`. */
@@ -22,9 +22,13 @@ const rangeOf = (first: Date, last = first): string => [...new Set([first, last]
 
 const words = (...parts: (string | undefined)[]): string => parts.filter(Boolean).join(' ');
 
+function summarizeRun({ scheduledAt, key, result, error, errorMessage, byHand }: JobRun): string {
+  return words(scheduledAt && timeOf(scheduledAt), key, result, error, errorMessage, byHand && 'by hand');
+}
+
 export function summarize(jobs: readonly JobStatus[], { hasOutcomes }: Contents): Summaries {
   const summarizeJob = (job: JobStatus): Summary => ({
-    runs: job.runs.map(({ scheduledAt, key, result, error }) => words(timeOf(scheduledAt!), key, result, error)),
+    runs: job.runs.map(summarizeRun),
     missed: job.missed.length > 0 ? job.missed.map((each) => words(timeOf(each.scheduledAt), each.result)) : undefined,
     lastSuccess: job.lastSuccess && timeOf(job.lastSuccess),
     incomplete: job.incomplete && words(timeOf(job.incomplete.scheduledAt), job.incomplete.result),
@@ -38,13 +42,17 @@ export function summarize(jobs: readonly JobStatus[], { hasOutcomes }: Contents)
   return JSON.parse(JSON.stringify(Object.fromEntries(jobs.map((job) => [job.name, summarizeJob(job)]))));
 }
 
-const FAILED = '04:00 failed RangeError';
+const failureOf = ({ hasRunDetails }: Contents): string =>
+  hasRunDetails ? 'failed RangeError The work has failed.' : 'failed RangeError';
+
+const [EAST, WEST] = ['04:00 region:east done', '04:00 region:west done'];
 
 /** Returns what has happened to each job until 04:50, as the table in README.md tells it. */
 export function jobsOfDump(contents: Contents): Summaries {
   const { hasCatchUp, hasLoop, hasLongLoop, hasRecords, hasLedger, hasOutcomes, hasRangeRetry } = contents;
   const notDone = (...ranges: string[]): string[] | undefined => (hasOutcomes ? ranges : undefined);
-  const failed = { runs: [FAILED], incomplete: '04:00 failed', notDone: notDone('04:00 failed') };
+  const failure = failureOf(contents);
+  const failed = { runs: [`04:00 ${failure}`], incomplete: '04:00 failed', notDone: notDone('04:00 failed') };
   const jobs: Summaries = {
     'Hourly.run': {
       runs: ['04:00 done', '01:00 done'],
@@ -59,20 +67,20 @@ export function jobsOfDump(contents: Contents): Summaries {
     'Loop.run': { runs: ['04:00 done'], lastSuccess: '04:00' },
   };
   if (hasLoop) {
-    const runs = ['04:00 tenant:c done', '04:00 tenant:b failed RangeError', '04:00 tenant:a done'];
+    const runs = ['04:00 tenant:c done', `04:00 tenant:b ${failure}`, '04:00 tenant:a done'];
     jobs['Loop.run'] = { ...failed, runs, lastSuccess: '04:00' };
   }
   if (hasLongLoop) {
-    jobs['LongLoop.run'] = { ...failed, runs: [6, 5, 4, 3, 2, 1].map((n) => `04:00 shard:${n} failed RangeError`) };
+    jobs['LongLoop.run'] = { ...failed, runs: [6, 5, 4, 3, 2, 1].map((n) => `04:00 shard:${n} ${failure}`) };
   }
   if (hasCatchUp) {
-    jobs['Resolved.run'] = { runs: [FAILED], resolved: true };
+    jobs['Resolved.run'] = { runs: failed.runs, resolved: true };
     jobs['Retried.run'] = failed;
   }
   if (hasRecords) {
     jobs['Paused.run'] = { runs: [], paused: 'operations 04:10' };
     jobs['GivenUp.run'] = {
-      runs: ['04:00 done', '01:00 failed RangeError'],
+      runs: ['04:00 done', `01:00 ${failure}`],
       missed: ['02:00 missed'],
       lastSuccess: '04:00',
       incomplete: '01:00 failed',
@@ -81,14 +89,36 @@ export function jobsOfDump(contents: Contents): Summaries {
       notDone: notDone('01:00 failed', '02:00-03:00 missed'),
     };
   }
+  if (contents.hasRunDetails) {
+    // No instance has started the run that the operator has asked for at 04:10.
+    jobs['ByHand.run'] = {
+      runs: ['04:00 done by hand', '04:00 done'],
+      lastSuccess: '04:00',
+      incomplete: '04:00 missed',
+    };
+  }
+  if (contents.hasClaims) {
+    jobs['Held.run'] = failed;
+    jobs['Spaced.run'] = { runs: ['done'], lastSuccess: '04:00' };
+    jobs['Regions.run (Early.tick)'] = { runs: [WEST, EAST], lastSuccess: '04:00' };
+    jobs['Regions.run (Late.tick)'] = {
+      runs: [EAST],
+      lastSuccess: '04:00',
+      incomplete: '04:00 lost',
+      notDone: ['04:00 lost'],
+    };
+  }
   return jobs;
 }
 
 /** Returns the runs that an instance has to start at 04:50, in alphabetical order. */
-export function owedRuns({ hasCatchUp, hasRangeRetry }: Contents): string[] {
+export function owedRuns({ hasCatchUp, hasRangeRetry, hasRunDetails, hasClaims }: Contents): string[] {
   return [
     ...(hasCatchUp ? ['Lost 04:00', 'Missed 04:30', 'Retried 04:00'] : []),
     ...(hasRangeRetry ? ['Hourly 02:00', 'Hourly 03:00'] : []),
+    ...(hasRunDetails ? ['ByHand 04:00'] : []),
+    // `Late` has its own marker for the east. The marker for the west counts only for `Early`, which has claimed it.
+    ...(hasClaims ? ['Late before east', 'Late before west', 'Late west'] : []),
   ].sort();
 }
 
@@ -102,11 +132,16 @@ export function jobsAfterMigration(contents: Contents): Summaries {
   if (contents.hasCatchUp) {
     jobs['Lost.run'] = { runs: ['04:00 done', '04:00 lost'], lastSuccess: '04:50' };
     jobs['Missed.run'] = { runs: ['04:30 done'], lastSuccess: '04:50' };
-    jobs['Retried.run'] = { runs: ['04:00 done', FAILED], lastSuccess: '04:50' };
+    jobs['Retried.run'] = { runs: ['04:00 done', `04:00 ${failureOf(contents)}`], lastSuccess: '04:50' };
   }
   if (contents.hasRangeRetry) {
     // The run for an earlier time doesn't count as the last success.
-    jobs['Hourly.run'] = { runs: ['03:00 done', '02:00 done', ...hourly!.runs], lastSuccess: '04:00' };
+    jobs['Hourly.run'] = { runs: ['03:00 done by hand', '02:00 done by hand', ...hourly!.runs], lastSuccess: '04:00' };
   }
+  if (contents.hasRunDetails) {
+    // Nor does a run by hand for a time that was done already.
+    jobs['ByHand.run'] = { runs: ['04:00 done by hand', ...jobs['ByHand.run']!.runs], lastSuccess: '04:00' };
+  }
+  if (contents.hasClaims) jobs['Regions.run (Late.tick)'] = { runs: [WEST, EAST], lastSuccess: '04:50' };
   return jobs;
 }

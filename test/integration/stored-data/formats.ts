@@ -11,6 +11,7 @@ export const FORMATS = [
   'known-since',
   'outcomes',
   'range-retries',
+  'claims',
 ] as const;
 
 export type Format = (typeof FORMATS)[number];
@@ -38,6 +39,12 @@ export function contentsOf(format: Format, store: StoreName) {
     hasLedger: since('ledger'),
     hasOutcomes: since('outcomes'),
     hasRangeRetry: since('range-retries'),
+    /** The claims of ticks and of calls, and the markers of an interval, of a job's `minHold` and of a spelling. */
+    hasClaims: since('claims'),
+    /** `runJob()`, and the message of an error. */
+    hasRunDetails: since('claims'),
+    /** Before, only a server with a `quarantine` had a marker, and none had an origin. */
+    hasOrigin: since('claims') && (store === 'redis' || store === 'fallback'),
   };
 }
 

@@ -1,17 +1,33 @@
+import type { Type } from '@nestjs/common';
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { LockManager } from '../../../lib/index.js';
 import { eventually } from '../../support/eventually.js';
-import { createJobs, startInstance, type Instance } from './application.js';
+import { createJobs, Mailer, startInstance, type Instance } from './application.js';
 import { at, setClock } from './clock.js';
 import { writeDump, type Dump, type Entry } from './dump-file.js';
 import { contentsOf, type Contents, type Format } from './formats.js';
 import { api, type Store } from './stores.js';
 
 /** The calls that throw at 04:00. At 01:00, only `GivenUp` does. */
-const FAILING = /Failed|Resolved|Retried|Loop b|LongLoop/;
+const FAILING = /Failed|Resolved|Retried|Held|Loop b|LongLoop/;
+/** These calls still run at the crash. */
+const HANGING = /Lost|Late before west/;
 /** No call tells when an instance has written its last record. */
 const SETTLE_MS = 4000;
+const PATIENCE = { timeoutMs: 30_000 };
+
+/** Runs `ByHand` once more after its scheduled run. */
+async function runByHand(locks: LockManager): Promise<void> {
+  const hasEnded = (count: number) =>
+    eventually(async () => {
+      const { runs } = (await locks.jobs()).find(({ name }) => name === 'ByHand.run')!;
+      assert.equal(runs.filter(({ result }) => result === 'done').length, count);
+    }, PATIENCE);
+  await hasEnded(1);
+  await eventually(async () => assert.equal(await locks.runJob('ByHand.run'), 'started'), PATIENCE);
+  await hasEnded(2);
+}
 
 /** Writes the dump of one store. Each step starts with the data that the one before has saved. */
 class Scenario {
@@ -30,14 +46,21 @@ class Scenario {
     if (!this.contents.hasJobs) return;
     const calls: string[] = [];
     const ending = new AbortController();
+    const hasBegun = (call: string) =>
+      eventually(() => assert(calls.includes(call), `${this.store.name} has only run ${calls.join()}.`), PATIENCE);
     const jobs = createJobs(this.contents, async (call) => {
       calls.push(call);
-      if (call === 'Lost') await sleep(60_000, undefined, { signal: ending.signal });
+      if (call === 'Late before east') await hasBegun('Early west');
+      if (HANGING.test(call)) await sleep(60_000, undefined, { signal: ending.signal });
       if (failing.test(call)) throw new RangeError('The work has failed.');
     });
     const instance = await this.#start(jobs);
     assert.equal(new Date().getUTCMinutes(), 59, 'The instance has started too late.');
-    await eventually(() => assert(calls.includes(lastCall)), { timeoutMs: 30_000 });
+    await hasBegun(lastCall);
+    if (calls.includes('Lost')) {
+      if (this.contents.hasClaims) await Promise.all([instance.fireInterval('Spaced'), hasBegun('Late before west')]);
+      if (this.contents.hasRunDetails) await runByHand(instance.locks);
+    }
     await sleep(SETTLE_MS);
     const atCrash = calls.includes('Lost') ? await this.store.save() : undefined;
     ending.abort();
@@ -45,7 +68,7 @@ class Scenario {
   }
 
   async operate(): Promise<void> {
-    const instance = await this.#start();
+    const instance = await this.#start([Mailer]);
     const { locks } = instance;
     this.dump = { ...this.dump, token: await locks.withLock('account', async (lock) => lock.fencingToken) };
     await locks.withLock('digest', { minHold: '2h' }, async () => undefined);
@@ -58,6 +81,7 @@ class Scenario {
       await locks.withLock(['from', 'to'], { once: 'payment', rememberFor: '1d' }, async () => undefined);
       await this.#decide(locks);
     }
+    if (this.contents.hasClaims) await instance.get(Mailer).send('a%3Ab');
     await this.#stop(instance);
   }
 
@@ -70,16 +94,17 @@ class Scenario {
   }
 
   async #decide(locks: LockManager): Promise<void> {
-    const { hasCatchUp, hasRecords, hasRangeRetry } = this.contents;
+    const { hasCatchUp, hasRecords, hasRangeRetry, hasRunDetails } = this.contents;
     if (hasCatchUp) assert((await locks.resolveJob('Resolved.run')) && (await locks.retryJob('Retried.run')));
     if (hasRecords) assert(await locks.pauseJob('Paused.run', 'operations'));
     const range = { at: at('02:00'), until: at('03:00'), ifIncomplete: true } as const;
     if (hasRangeRetry) assert(await locks.retryJob('Hourly.run', range));
+    if (hasRunDetails) assert.equal(await locks.runJob('ByHand.run'), 'requested');
   }
 
-  async #start(jobs?: ReturnType<typeof createJobs>): Promise<Instance> {
+  async #start(providers: Type[]): Promise<Instance> {
     await this.store.load(this.dump.entries);
-    return startInstance(this.store, jobs);
+    return startInstance(this.store, providers);
   }
 
   async #stop(instance: Instance, entries?: Entry[]): Promise<void> {

@@ -2,11 +2,12 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import type { LockManager } from '../../../lib/index.js';
 import { eventually } from '../../support/eventually.js';
 import { START_LIMIT_MS } from '../../support/servers/kubernetes-server.js';
-import { createJobs, startInstance } from './application.js';
+import { createCleanup, createInterval, createJobs, Mailer, startInstance } from './application.js';
 import { at, restoreClock, setClock } from './clock.js';
-import { readDump } from './dump-file.js';
+import { readDump, type Dump, type Entry } from './dump-file.js';
 import { jobsAfterMigration, jobsOfDump, newNameOfHourly, owedRuns, summarize, timeOf } from './expected-jobs.js';
 import { contentsOf, FORMATS, STORE_NAMES, type Contents, type StoreName } from './formats.js';
+import { MARKER_AND_ORIGIN } from './servers/redis.js';
 import { api, startStore, type Store } from './stores.js';
 
 const STALE = { code: 'STALE_TOKEN' };
@@ -98,6 +99,8 @@ async function expectRetries(store: Store, contents: Contents): Promise<void> {
   const repeated = {
     'Failed.run': ['Failed 04:00'],
     ...(contents.hasRecords && { 'Loop.run': ['Loop b'] }),
+    // Its key is still kept. Only a marker shows that this is the `minHold` of the job itself, which a retry passes.
+    ...(contents.hasClaims && { 'Held.run': ['Held 04:00'] }),
     ...(contents.hasLongLoop && { 'LongLoop.run': [1, 2, 3, 4, 5].map((shard) => `LongLoop ${shard}`) }),
   };
   await asOperator(store, async (locks) => {
@@ -116,6 +119,45 @@ async function expectRetries(store: Store, contents: Contents): Promise<void> {
   expect(started).toEqual(Object.values(repeated).flat().sort());
 }
 
+/** An instance with a `quarantine` grants no lock if it misses the marker, and replaces an origin that it can't read. */
+async function expectKnownServer(store: Store, dump: Dump): Promise<void> {
+  const instance = await startInstance({ ...store, options: () => ({ ...store.options(), quarantine: '10m' }) });
+  try {
+    expect(await instance.locks.withLock('new', async () => 'ran')).toBe('ran');
+    // A fallback grants the lock during a quarantine too.
+    expect((await instance.locks.health()).nodes.filter(({ state }) => state !== 'up')).toEqual([]);
+  } finally {
+    await instance.close();
+  }
+  const select = (entries: readonly Entry[]) => entries.filter(({ redis }) => MARKER_AND_ORIGIN.test(redis));
+  expect(select(dump.entries)).toHaveLength(2);
+  expect(select(await store.save())).toEqual(select(dump.entries));
+}
+
+/** A marker keeps an interval from running again, and another one keeps `a%3Ab` from counting as `a:b`. */
+async function expectIntervalAndSpelling(store: Store): Promise<void> {
+  const runs: string[] = [];
+  const names = ['Spaced', 'NewInterval'];
+  const intervals = names.map((name) => createInterval(name, async (call) => runs.push(call)));
+  const instance = await startInstance(store, [...intervals, Mailer]);
+  try {
+    for (const name of names) await instance.fireInterval(name);
+    expect(runs).toEqual(['NewInterval']);
+    const mailer = instance.get(Mailer);
+    expect([await mailer.send('a%3Ab'), await mailer.send('a:b')]).toEqual([undefined, 'ran']);
+  } finally {
+    await instance.close();
+  }
+}
+
+/** Returns the calls of the next run of `Cleanup`, which now also takes a key that nobody has claimed. */
+async function runCleanup(store: Store): Promise<string[]> {
+  const calls: string[] = [];
+  const instance = await startInstance(store, [createCleanup(['files', 'new'], async (call) => calls.push(call))]);
+  await eventually(() => expect(calls).toHaveLength(2), { timeoutMs: 30_000 }).finally(() => instance.close());
+  return calls;
+}
+
 describe.each(FORMATS)('A dump of the format %s', (format) => {
   const names = STORE_NAMES.filter((name) => contentsOf(format, name).exists);
 
@@ -125,6 +167,7 @@ describe.each(FORMATS)('A dump of the format %s', (format) => {
     it.concurrent.each(names)('keeps its fences and its ticket on %s', async (name) => {
       const [store, dump] = [stores.get(name)!, readDump(format, name)];
       await store.load(dump.entries);
+      if (contentsOf(format, name).hasOrigin) await expectKnownServer(store, dump);
       await expectGuardedWrites(store);
       await asOperator(store, async (locks) => {
         await expectRisingToken(locks, dump.token);
@@ -156,6 +199,18 @@ describe.each(FORMATS)('A dump of the format %s', (format) => {
         if (contents.hasTicket) await expectTicket(locks, dump.ticket!);
       });
       await expectRetries(store, contents);
+      if (contents.hasClaims) await expectIntervalAndSpelling(store);
     });
   });
+
+  if (names.some((name) => contentsOf(format, name).hasClaims)) {
+    // One test for all stores, because Jest runs only five at once, and 04:00 comes for all of them together.
+    it('keeps the claim of a job without a lock of its own, for an instance whose clock is behind', async () => {
+      setClock(at('03:59'));
+      await Promise.all(names.map((name) => stores.get(name)!.load(readDump(format, name).entries)));
+      setClock(at('03:59:50'));
+      const calls = await Promise.all(names.map(async (name) => [name, await runCleanup(stores.get(name)!)]));
+      expect(calls).toEqual(names.map((name) => [name, ['Cleanup files LockBusyError', 'Cleanup new']]));
+    });
+  }
 });

@@ -59,7 +59,7 @@ export async function startStore(name: StoreName): Promise<Store> {
   switch (name) {
     case 'redis': {
       const data = await RedisData.start();
-      const options = { nodes: [data.server.url], nodeTimeout: '3s', quarantine: 0 } as const;
+      const options = { nodes: [data.server.url], nodeTimeout: '3s' } as const;
       return { ...toStore(name, data, () => options), redis: data.client };
     }
     case 'postgres': {

@@ -1,11 +1,15 @@
 import { Redis } from 'ioredis';
 import { RedisServer } from '../../../support/servers/redis-server.js';
-import { expiryAfter, fromServerTime, msUntil, toServerTime } from '../clock.js';
+import { clockOffsetMs, expiryAfter, fromServerTime, msUntil, toServerTime } from '../clock.js';
 import { mapValues, type Entry } from '../dump-file.js';
 import type { ServerData } from './server-data.js';
 
 /** Such a key has several logs, each of which begins with its expiry on the clock of the server. */
 const LOGS = /\{%log\}:\d+$/;
+/** These keys have times on the clock of the server, in ms. The origin also names the process of the server. */
+export const MARKER_AND_ORIGIN = /^lock:(marker|origin)$/;
+
+const shiftTimes = (text: string, ms: number): string => text.replace(/\b\d{13}\b/g, (time) => `${Number(time) + ms}`);
 
 export class RedisData implements ServerData {
   readonly client: Redis;
@@ -34,6 +38,8 @@ export class RedisData implements ServerData {
   async #read(key: string): Promise<Entry> {
     if ((await this.client.type(key)) === 'hash') return { hash: await this.client.hgetall(key) };
     const value = await this.client.get(key);
+    if (MARKER_AND_ORIGIN.test(key))
+      return { value: shiftTimes(value!, clockOffsetMs()).replace(await this.runId(), '<run id>') };
     if (!LOGS.test(key)) return { value };
     return { logs: mapValues(JSON.parse(value!), ([expiry, ...log]) => [fromServerTime(expiry), ...log]) };
   }
@@ -42,7 +48,10 @@ export class RedisData implements ServerData {
     await this.client.flushall();
     for (const { redis: key, expiresAt, value, hash, logs } of entries.filter((entry) => 'redis' in entry)) {
       const storedLogs = logs && mapValues(logs, ([expiry, ...log]) => [toServerTime(expiry), ...log]);
-      await (hash ? this.client.hset(key, hash) : this.client.set(key, value ?? JSON.stringify(storedLogs)));
+      const text = MARKER_AND_ORIGIN.test(key)
+        ? shiftTimes(value, -clockOffsetMs()).replace('<run id>', await this.runId())
+        : (value ?? JSON.stringify(storedLogs));
+      await (hash ? this.client.hset(key, hash) : this.client.set(key, text));
       if (expiresAt) await this.client.pexpire(key, msUntil(expiresAt));
     }
   }
