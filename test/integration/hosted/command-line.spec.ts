@@ -56,7 +56,7 @@ describe('The command line with REDIS_URL and DATABASE_URL', () => {
     await expect(detect('a')).rejects.toThrow(/both have.*--store redis/);
   });
 
-  it('chooses Redis beside another database, and for instances without a protocol version', async () => {
+  it('chooses Redis beside another database, and if it has only the keys of locks', async () => {
     expect(await detect('b', { DATABASE_URL: 'mysql://db.invalid/app' })).toBe('redis');
     await on(redis, (client) => client.set('lock:b:{job}:fence', '1'));
     expect(await detect('b')).toBe('redis');

@@ -67,7 +67,6 @@ it('With a fallback, a deploy and its rollback keep each lock and `minHold` thro
       expect(await lock.release()).toBe(true);
       expect(await other.withLock(lock.key, ({ fencingToken }) => fencingToken)).toBeGreaterThan(lock.fencingToken);
     }
-    // The last release stays away from Redis while it suspects that an instance would miss a `minHold` there.
     await reach('REDIS', instances);
     for (const { locks } of instances) for (const key of keptKeys) expect(await locks.tryAcquire(key)).toBeNull();
     await running.stop();

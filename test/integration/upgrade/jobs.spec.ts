@@ -7,7 +7,6 @@ import {
   type LockStore,
   type WithLockDecoratorOptions,
 } from '../../../lib/index.js';
-import { FaultyStore } from '../../../lib/testing/index.js';
 import { ArchivingStore } from '../../support/locks/archiving-store.js';
 import { DUE, jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../support/locks/job-application.js';
 import { PHRASES } from '../../support/phrases.js';
@@ -26,7 +25,6 @@ interface Job {
   readonly cronName?: string;
   readonly schedule?: string;
   readonly options?: WithLockDecoratorOptions;
-  readonly store?: LockStore;
 }
 
 let store: LockStore;
@@ -50,7 +48,7 @@ function startJob(version: VersionName, job: Job = {}): ReturnType<typeof world.
   const { WithLock, ScheduledTime, DistributedLockModule: module } = VERSIONS[version];
   const decorators = [Cron(schedule, { ...UTC, ...(cronName && { name: cronName }) }), WithLock('billing', options)];
   const Billing = jobClass(name, decorators, (time) => work(minuteOf(time)), [ScheduledTime()]);
-  return world.start(Billing, { module, store: job.store ?? store });
+  return world.start(Billing, { module, store });
 }
 
 /** Starts a cron job that calls a method with `oncePerTick` for the tenants a and b, and catches its errors. */
@@ -69,7 +67,7 @@ async function startLoop(version: VersionName, { schedule = EACH_MINUTE }: Job =
 /** Returns the status of the job, after checking that both versions read the same one. */
 async function status(): Promise<JobStatus> {
   const [old, current] = [await operator('old').jobs(), await operator('new').jobs()];
-  expect(current).toMatchObject([...old]);
+  expect(current).toEqual(old);
   expect(current).toHaveLength(1);
   return current[0]!;
 }
@@ -272,21 +270,4 @@ describe.each([ArchivingStore, MemoryStore])('A rolling deploy of jobs in simula
       expect([started, world.linesWith(PHRASES.dataLoss)]).toEqual([upTo(4), []]);
     });
   });
-});
-
-it('A rolling deploy skips the copies of events that the last release writes while it fills the archive', async () => {
-  [store, started, failing] = [new ArchivingStore(), [], []];
-  const runOnce = async (name: VersionName, job?: Job): Promise<void> => {
-    const instance = await startJob(name, job);
-    await pass(57_000);
-    await instance.stop();
-  };
-  // Without an archive, the events go to the shared logs.
-  await runOnce('old', { store: Object.assign(new FaultyStore(store), { logArchive: undefined }) as never });
-  await runOnce('old');
-  expect([...(await store.readLogs!()).values()].join()).toContain('{"archived":true');
-  await runOnce('new');
-  await runOnce('old');
-  await expectNothingOpen();
-  expect([started, (await status()).runs.length, world.lines]).toEqual([upTo(3), 4, []]);
 });

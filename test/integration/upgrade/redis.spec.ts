@@ -2,7 +2,7 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { systemRuntime, type Runtime } from '../../../lib/common/runtime.js';
-import type { LockManager } from '../../../lib/index.js';
+import type { LockManager, LockStore } from '../../../lib/index.js';
 import * as connections from '../../../lib/stores/redis/connect-redis.js';
 import { on } from '../../support/clients/on-redis.js';
 import { eventually } from '../../support/eventually.js';
@@ -19,10 +19,15 @@ let server: RedisServer;
 beforeAll(async () => void (server = await RedisServer.start()));
 afterAll(() => server?.stop());
 
+async function connect(name: VersionName, url: string, ttlMs: number): Promise<LockStore> {
+  const store = await CONNECTIONS[name].connectRedis({ nodes: [url], ttlMs, nodeTimeout: '20s' });
+  onTestFinished(() => store.close());
+  return store;
+}
+
 /** Its waiting calls never poll, so only a message can give them a key. */
 async function open(name: VersionName): Promise<LockManager> {
-  const store = await CONNECTIONS[name].connectRedis({ nodes: [server.url], ttlMs: 30_000, nodeTimeout: '20s' });
-  onTestFinished(() => store.close());
+  const store = await connect(name, server.url, 30_000);
   return new VERSIONS[name].LockManager(store, { defaults: { ttl: '10m' } }, WITHOUT_TIMERS);
 }
 
@@ -51,31 +56,21 @@ describe.each(DIRECTIONS)('A rolling deploy on one Redis, from %s to %s', (from,
     await last!.release();
     expect(await other.withLock(key, () => 'written')).toBe('written');
   });
-});
 
-describe('Beside the last release, one Redis', () => {
-  async function connect(name: VersionName, url: string, quarantine?: '10m') {
-    const options = { nodes: [url], ttlMs: 600_000, nodeTimeout: '20s', ...(quarantine && { quarantine }) } as const;
-    const store = await CONNECTIONS[name].connectRedis(options);
-    onTestFinished(() => store.close());
-    return store;
-  }
-
-  it('pauses the new instances after a flush, and the old ones that have a `quarantine`', async () => {
+  it('pauses both versions after a flush, whichever has marked the server', async () => {
     const own = await RedisServer.start();
     onTestFinished(() => own.stop());
-    const old = await connect('old', own.url);
-    await old.acquire('export', 'old', 600_000);
-    const updated = await connect('new', own.url);
-    expect(await updated.acquire('export', 'new', 600_000)).toMatchObject({ acquired: false });
+    const stores = [await connect(from, own.url, 600_000), await connect(to, own.url, 600_000)];
+    expect(await stores[0]!.acquire('export', 'first', 600_000)).toMatchObject({ acquired: true });
+    expect(await stores[1]!.acquire('export', 'second', 600_000)).toMatchObject({ acquired: false });
 
     await on(own, (redis) => redis.flushdb());
-    // A write of the old instance must not hide the loss.
-    await old.acquire('import', 'old', 600_000);
-    for (const store of [updated, await connect('old', own.url, '10m')]) {
-      await expect(store.acquire('export', 'second', 600_000)).rejects.toMatchObject({
+    const expectPause = (store: LockStore) =>
+      expect(store.acquire('export', 'third', 600_000)).rejects.toMatchObject({
         causes: [{ untilMs: expect.any(Number) }],
       });
-    }
+    await expectPause(stores[0]!);
+    // Only the marker tells a new instance about the loss.
+    for (const store of [await connect(to, own.url, 600_000), stores[1]!]) await expectPause(store);
   });
 });

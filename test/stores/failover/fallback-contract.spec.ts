@@ -213,7 +213,7 @@ describe.each([
     async (method) => {
       const { epoch } = await to('DRAINING');
       await a.copyMinHold('k', 'keeper', 6, TTL_MS);
-      // The token of a copy by 0.9.5 says nothing about its lock, so this holder may be an outdated one.
+      // The token of a copy that 0.9.5 has stored says nothing about its lock, so this holder may be an outdated one.
       expect(await b[method](epoch, 'k', 'hung', TTL_MS, 7)).toBe(false);
       expect(await a.listKeptKeys!('other')).toEqual(['k']);
     },
@@ -240,7 +240,8 @@ describe.each([
 
   it('remembers the completed work of holders on both stores', async () => {
     await a.rememberDone('k', 'on Redis', TTL_MS);
-    await a.acquire('k', 'owner', TTL_MS);
+    await to('POSTGRES');
+    await a.acquireInState('POSTGRES', 'k', 'owner', TTL_MS);
     await a.markDone('k', 'owner', 'on PostgreSQL', TTL_MS);
     await b.markDone('k', 'other', 'without the lock', TTL_MS);
     const names = ['on Redis', 'on PostgreSQL', 'without the lock'];

@@ -62,7 +62,7 @@ describe('Marks with the attempt and the release on Postgres', () => {
       const unlockRow = await begin(`select from distributed_lock_fence where key = '${first}' for update`);
       const calls = [next.withLock(first, ONCE, () => undefined), next.withLock(key, ONCE, work)];
       await whenBlocked(1);
-      // The last release also writes its marks like `complete`, which doesn't change the row of the key.
+      // `complete` writes its marks without a change of the row of the key.
       if (held) await held.complete().then(() => held.release());
       else expect(await holder.withLock(key, ONCE, () => 'ran')).toBe('ran');
       await unlockRow();

@@ -12,7 +12,7 @@ const WAIT = { wait: '50s' } as const;
 const PATIENT = { timeoutMs: 60_000 };
 const ALL_TIMES = { catchUp: { within: '1h', times: 'all' } } as const;
 /** A busy machine causes true warnings about late runs. jobs.spec.ts has a simulated clock, and allows none. */
-const FALSE_WARNING = /earlier release|older version|lost data|protocol|has given up/i;
+const FALSE_WARNING = /older version|lost data|protocol|has given up/i;
 
 interface Instance {
   readonly locks: LockManager;

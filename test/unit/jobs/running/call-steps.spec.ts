@@ -66,7 +66,7 @@ describe('A call of a loop', () => {
     expect(Number(rebuilt!.lastSuccess)).toBeLessThan(Number(DUE) + MINUTE);
   });
 
-  it('does not start if the last release has started it under the former spelling of its key', async () => {
+  it('does not start if an earlier release has started it under the former spelling of its key', async () => {
     const formerKey = '0B6F1C1E-7A52-4C3D-9E11-5D2A8F4B7C90';
     const isDone = world.memory.isDone.bind(world.memory);
     jest

@@ -149,6 +149,13 @@ it('The move to the archive takes the events of one job, and leaves those of ano
   expect(planMoves(new Map([[log, [own!, foreign!]]]), events)).toEqual([{ log, entries: [own], events }]);
 });
 
+it('The copy of an archived event is no event, and the move to the archive only removes it', () => {
+  const stored = { at: T, schedule: 'daily', id: '0123456789ab', recorded: true, run: RUN };
+  const [log, copy] = ['Billing.bill done', JSON.stringify({ archived: true, ...stored })];
+  expect(readEvents(new Map([[log, [JSON.stringify(stored), copy]]]))).toHaveLength(1);
+  expect(planMoves(new Map([[log, [copy]]]), [])).toEqual([{ log, entries: [copy], events: [] }]);
+});
+
 describe('Two records with different ids', () => {
   async function countJobs(...keys: (string | undefined)[]): Promise<number> {
     const ids = ['0123456789ab', 'ba9876543210'];

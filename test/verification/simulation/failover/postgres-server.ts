@@ -119,15 +119,6 @@ export class SimulatedPostgres {
     return this.#takeOver(session, epoch, key, token, false);
   }
 
-  /** Acquires a free key in any state. Returns its token. */
-  acquire(session: Session, key: string): number | undefined {
-    const fence = this.#fences.get(key) ?? NO_FENCE;
-    if (this.#lock(key) || fence.keptUntil > this.nowMs) return undefined;
-    this.#locks.set(key, { session, postgresOnly: false });
-    this.#writeFence(key, Math.max(fence.token + 1, this.#clockToken));
-    return this.#fences.get(key)!.token;
-  }
-
   #takeOver(session: Session, epoch: number, key: string, token: number, postgresOnly: boolean): boolean | undefined {
     if (this.#record.state !== 'DRAINING' || this.#record.epoch !== epoch) return undefined;
     const lock = this.#lock(key);
@@ -259,13 +250,6 @@ export class SimulatedPostgres {
 
   registerGracePeriod(instance: string, gracePeriodMs: number, version: number): void {
     register(this.#gracePeriods, instance, { value: gracePeriodMs, version });
-  }
-
-  hasUnguardedInstances(): boolean {
-    return [...this.#instances].some(
-      ([name, { countsUntil }]) =>
-        countsUntil > this.nowMs && !this.#servers.has(name) && !this.#gracePeriods.has(name),
-    );
   }
 
   #gracePeriodOf(instance: string): number {

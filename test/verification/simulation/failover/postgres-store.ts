@@ -29,7 +29,6 @@ interface Query {
 const QUERY_TIMEOUT_MS = 150;
 const RECONNECT_DELAY_MS = 20;
 const HEARTBEAT_MS = 100;
-const REFUSED: AcquireResult = { acquired: false };
 
 /** The Postgres store of one instance. It has one session, sends one query at a time, and loses all locks with the session. */
 export class SimulatedPostgresStore implements FallbackStore {
@@ -40,8 +39,6 @@ export class SimulatedPostgresStore implements FallbackStore {
   readonly takesTurns = true;
   /** Rises when a query can't be sent, or the session is lost. */
   failures = 0;
-  /** Rises when 0.9.5 forgets a `minHold`, because another session holds its key. */
-  refusedCopies = 0;
   /** When each successful report was sent. */
   readonly reportTimes: number[] = [];
   /** Resolves with the first session, or when the first connection has failed. */
@@ -64,20 +61,8 @@ export class SimulatedPostgresStore implements FallbackStore {
     server.releaseListeners.add((key, releasedBy) => releasedBy !== this.#session && this.#notify(key));
   }
 
-  /** Only 0.9.5 calls this, to keep the key after a release. */
-  async acquire(key: string, owner: string, ttlMs: number): Promise<AcquireResult> {
-    if (this.#locks.has(key)) return REFUSED;
-    const lock = this.#addLock(key, owner, ttlMs);
-    const result = await this.#query((session) => this.#acquireOnServer(session, key)).catch(() => REFUSED);
-    if (!result.acquired) this.#removeLock(lock);
-    return result;
-  }
-
-  #acquireOnServer(session: Session, key: string): AcquireResult {
-    const fencingToken = this.server.acquire(session, key);
-    if (fencingToken !== undefined) return { acquired: true, fencingToken };
-    if (!this.server.inspect(key).released) this.refusedCopies++;
-    return REFUSED;
+  acquire(): never {
+    throw new Error('A fallback must get each key with acquireInState.');
   }
 
   copyMinHold(key: string, owner: string, token: number, keepForMs: number): Promise<void> {
@@ -224,10 +209,6 @@ export class SimulatedPostgresStore implements FallbackStore {
   registerGracePeriod(instance: string, gracePeriodMs: number): Promise<void> {
     const version = ++this.#registrations;
     return this.#query(() => this.server.registerGracePeriod(instance, gracePeriodMs, version));
-  }
-
-  hasUnguardedInstances(): Promise<boolean> {
-    return this.#query(() => this.server.hasUnguardedInstances());
   }
 
   signOff(instance: string): Promise<void> {
