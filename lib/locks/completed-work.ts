@@ -34,7 +34,8 @@ type MarkSettings = Pick<LockSettings, 'ttlMs' | 'usesFirstKeyOnly' | 'former'> 
  * - The plain mark has the name of the work. Without the others, it counts for all sets of keys.
  * - The exact mark names the work and all its keys.
  * - The mark `several` says that the plain mark comes from a lock on several keys, which has an exact one.
- * - The mark `current spelling` tells the marks of a name with an escape from those that 0.9.5 has left for another name.
+ * - The mark `current spelling` tells the marks of a name with an escape from those that releases up to 0.9.5 have
+ *   stored for another name.
  *
  * A new plain mark must not count for other sets of keys. So the exact mark or `several` is written before it, and
  * expires after it.

@@ -21,7 +21,7 @@ import type { TimeEntry } from './time-entry.js';
 
 /*
  * A range retry stores only its range, and the regular times that it has delayed. The outcomes show how far it has come, so any
- * instance can continue it. Each of its runs is recorded as a request, which releases without range retries understand too.
+ * instance can continue it. Each of its runs is recorded as a request.
  */
 
 /** Returns the range retry that a request for this span would start. */

@@ -5,9 +5,9 @@ import { hasMark, type JobContext } from '../job.js';
 /**
  * Says which cron job the marks of a call belong to, if several jobs are due at its time.
  *
- * These marks don't name their job, so that they survive its rename, and instances of 0.9.5 share them. The first job that
- * starts the call claims them. Each further job uses marks that name it. The claim of a job that this instance does not
- * have counts as that of the same job under another name.
+ * These marks don't name their job, so that they survive its rename. The first job that starts the call claims them. Each
+ * further job uses marks that name it. The claim of a job that this instance does not have counts as that of the same job
+ * under another name.
  */
 export class CallClaim {
   /**

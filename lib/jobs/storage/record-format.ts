@@ -88,7 +88,7 @@ const ITEMS = {
     earlierSince: optional(isTime),
     earlierUntil: optional(isTime),
   } satisfies Fields<Pause>,
-  // Only releases without a ledger need this item, so it is read but not written.
+  // Only the formats without a ledger have this item, so it is read but not written.
   abandoned: {
     at: isTime,
     time: isTime,

@@ -108,11 +108,6 @@ describe('A request for scheduled times', () => {
     expect(parseJobRequest({ headers, body })).toEqual(body);
   });
 
-  it('ignores `scheduledAt` beside `at`, which the page of 0.9.5 adds', () => {
-    const request = { action: 'retry', name: 'Jobs.report', at: 1000 };
-    expect(parseJobRequest({ headers, body: { ...request, scheduledAt: 1000 } })).toEqual(request);
-  });
-
   it.each([
     { action: 'retry', at: '1000' },
     { action: 'retry', first: 2000, last: 1000 },

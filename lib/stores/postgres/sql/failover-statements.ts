@@ -105,7 +105,8 @@ export const MIGRATE_HELD = migrate('lock_migrate_held', true);
 /**
  * Keeps a key that was released on Redis, unless a later lock has replaced its `minHold`. It takes no advisory lock,
  * because the session of a broken connection or of an outdated holder may have that for long. A `minHold` that has ended
- * is no later lock, whatever its token: earlier releases take that from the clock of the server.
+ * is no later lock, whatever its token: in a row that 0.9.5 or an earlier release has stored, that is from the clock of
+ * the server.
  */
 export const COPY_MIN_HOLD = batched({
   name: 'lock_copy_min_hold',

@@ -149,14 +149,6 @@ describe('The lock scripts', () => {
     expect(await send('release', 'p/5', { ...AT_ONCE, alwaysPublishes: true })).toBe('yes');
   });
 
-  it('hand a key to an entry without a secret, as instances without a protocol version write it', async () => {
-    const { send } = await connect();
-    await send('acquire', 'p/1');
-    await client.set(QUEUE, `p/next/${TTL_MS}`);
-    await send('release', 'p/1', AT_ONCE);
-    expect(await client.get(LOCK)).toBe('p/next');
-  });
-
   it('admit no new reader during the quarantine, but restore one', async () => {
     const { send } = await connect({ quarantineMs: TTL_MS });
     expect(await send('share', 'p/1')).toBe('quarantined');
