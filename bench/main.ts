@@ -11,9 +11,7 @@
  * Starts its own servers on free local ports. Installs the packages that package-lock.json pins, or leaves them out
  * without a network.
  */
-import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { installFromCondaForge } from '../scripts/conda-forge.mjs';
 import { ChildProcess } from '../test/support/processes/child-process.js';
 import { buildFolder } from '../test/support/releases.js';
 import { startEtcd, stopEtcd } from '../test/support/servers/etcd-server.js';
@@ -108,8 +106,7 @@ async function run(scenario: Scenario): Promise<void> {
 }
 
 /** Starts the servers that the scenario needs, runs it in its own process, and stops everything. */
-async function runInProcess({ name, nodes = 0, server, nodeVersion }: Scenario): Promise<Table> {
-  const execPath = nodeVersion ? join(await installFromCondaForge(`nodejs=${nodeVersion}`), 'node') : process.execPath;
+async function runInProcess({ name, nodes = 0, server }: Scenario): Promise<Table> {
   const redis = await startRedisNodes(nodes);
   let otherServer: OtherServer | undefined;
   let child: ChildProcess | undefined;
@@ -124,7 +121,7 @@ async function runInProcess({ name, nodes = 0, server, nodeVersion }: Scenario):
       ...(otherClone === undefined ? {} : { otherClone }),
     };
     const file = new URL('./scenario-process.ts', import.meta.url);
-    child = await ChildProcess.start(file, { args: [name, JSON.stringify(settings)], execPath });
+    child = await ChildProcess.start(file, { args: [name, JSON.stringify(settings)] });
     return await child.next<Table>(undefined, SCENARIO_TIMEOUT_MS);
   } finally {
     await child?.stop();

@@ -8,8 +8,6 @@ export interface Scenario {
   readonly nodes?: number;
   /** A server that is not a Redis. Default: none. */
   readonly server?: 'postgres' | 'etcd' | 'zookeeper' | 'kubernetes';
-  /** The major version of Node that runs it, from conda-forge. Default: the Node of the command. */
-  readonly nodeVersion?: number;
   /** Whether `--smoke` skips it, because another scenario runs the same code. `--only` still selects it. */
   readonly skipInSmoke?: boolean;
   /** Whether the report leaves it out, because its figures only show whether a change has made something worse. */

@@ -1,7 +1,5 @@
 import type { Scenario } from './scenario.js';
 
-const NODE_LTS = 24;
-
 /**
  * All scenarios, in the order of docs/reports/benchmarks.md. To add one:
  * 1. In scenarios/, write a function from `ScenarioSettings` to a `Table`. Use `scaleOperations` and `scaleRounds`, so
@@ -50,21 +48,6 @@ export const SCENARIOS: readonly Scenario[] = [
     isCited: true,
     nodes: 1,
     run: async (settings) => (await import('./scenarios/uncontended.js')).lockNewKeysSteadily(settings),
-  },
-  {
-    name: 'lts-lone',
-    isCited: true,
-    nodes: 1,
-    nodeVersion: NODE_LTS,
-    run: async (settings) => (await import('./scenarios/uncontended.js')).lockOneAtATimeOnLts(settings),
-  },
-  {
-    name: 'lts-steady',
-    isCited: true,
-    nodes: 1,
-    nodeVersion: NODE_LTS,
-    skipInSmoke: true,
-    run: async (settings) => (await import('./scenarios/uncontended.js')).lockNewKeysSteadilyOnLts(settings),
   },
   {
     name: 'round-trips',
@@ -116,10 +99,6 @@ export const SCENARIOS: readonly Scenario[] = [
   {
     name: 'routes',
     run: async (settings) => (await import('./scenarios/routes.js')).measureRoutes(settings),
-  },
-  {
-    name: 'awaits',
-    run: async (settings) => (await import('./scenarios/awaits.js')).measureAwaits(settings),
   },
   {
     name: 'jobs',

@@ -59,20 +59,6 @@ export function lockNewKeysSteadily(settings: ScenarioSettings): Promise<Table> 
   return lockFreeKeys(settings, STEADY_CONTENDERS, load, { title: '64 free locks at once, new keys', rounds: 25 });
 }
 
-export function lockOneAtATimeOnLts(settings: ScenarioSettings): Promise<Table> {
-  return lockFreeKeys(settings, OWN_CONTENDERS, ONE_AT_A_TIME, {
-    title: 'One free lock, on the LTS of Node',
-    about: `This table and the next one use Node ${process.versions.node} from conda-forge.`,
-    rounds: 40,
-  });
-}
-
-export function lockNewKeysSteadilyOnLts(settings: ScenarioSettings): Promise<Table> {
-  const load: Load = { ...STEADY, keys: 'new' };
-  const title = '64 free locks at once, new keys, on the LTS of Node';
-  return lockFreeKeys(settings, OWN_CONTENDERS, load, { title, rounds: 12 });
-}
-
 /** Each contender has its own process, so it pays for its own garbage, and shares no compiled code with the others. */
 export async function lockFreeKeys(
   settings: ScenarioSettings,
