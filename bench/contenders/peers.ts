@@ -6,6 +6,7 @@
  * 2. Define it here with `ioredisPeer`, or with `peer` if it doesn't use ioredis, and add it to `PEERS`.
  */
 import { spawn } from 'node:child_process';
+import { existsSync, readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import type { Redis } from 'ioredis';
@@ -66,7 +67,7 @@ function lockWithRedlock5(redlock: any): Lock {
 }
 
 /** Its mutex refreshes itself by default. */
-export const redisSemaphore = ioredisPeer('redis-semaphore', 'redis-semaphore 5.8.0', (clients, options) => {
+export const redisSemaphore = ioredisPeer('redis-semaphore', 'redis-semaphore 6.0.0', (clients, options) => {
   const { Mutex, RedlockMutex } = require('redis-semaphore');
   const mutexOptions = {
     lockTimeout: TTL_MS,
@@ -221,19 +222,22 @@ export function assertInstalled(id: string): void {
   if (!isInstalled(id)) throw new Error('not installed');
 }
 
+/** Rows name the version of bench/package.json, so another version doesn't count. */
 function isInstalled(id: string): boolean {
-  try {
-    require.resolve(id);
-    return true;
-  } catch {
-    return false;
-  }
+  const manifest = new URL(`../node_modules/${id}/package.json`, import.meta.url);
+  if (!existsSync(manifest)) return false;
+  const pinned = require('./package-lock.json').packages[`node_modules/${id}`];
+  // The version of redlock 5 starts with a `v`.
+  return JSON.parse(readFileSync(manifest, 'utf8')).version.replace(/^v/, '') === pinned.version;
 }
 
-/** Installs the packages of bench/package-lock.json if one is missing. If that fails, it logs a message and resolves. */
+/**
+ * Installs the packages of bench/package-lock.json if one is missing or has another version. If that fails, it logs a
+ * message and resolves.
+ */
 export async function installPeers(log: (line: string) => void): Promise<void> {
   if (PEERS.every(({ id }) => isInstalled(id))) return;
-  log('Installing the other lock packages into bench/node_modules (first run only) …');
+  log('Installing the other lock packages into bench/node_modules …');
   const npmArguments = ['ci', '--no-audit', '--no-fund', '--ignore-scripts', '--loglevel=error'];
   const code = await new Promise((resolve) => {
     const npm = spawn('npm', npmArguments, {

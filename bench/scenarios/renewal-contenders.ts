@@ -127,7 +127,7 @@ const peers: readonly RenewalContender[] = [
         redlock.using([key], ttlMs, workForever).catch(reject);
       });
   }),
-  peer('redis-semaphore', 'redis-semaphore 5.8.0', async (url) => {
+  peer('redis-semaphore', 'redis-semaphore 6.0.0', async (url) => {
     const { Mutex } = require('redis-semaphore');
     const client = await connect(url);
     return (key, lockTimeout, onLockLost) => new Mutex(client, key, { lockTimeout, onLockLost }).acquire();
