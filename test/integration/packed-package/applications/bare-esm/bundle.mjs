@@ -4,7 +4,7 @@ import { build } from 'esbuild';
 const options = {
   bundle: true,
   platform: 'node',
-  target: 'node20',
+  target: 'node26',
   external: ['@nestjs/*', 'rxjs', 'reflect-metadata'],
   logLevel: 'error',
 };

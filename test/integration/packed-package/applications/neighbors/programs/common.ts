@@ -22,8 +22,13 @@ export async function createApp({ imports = [], ...metadata }: ModuleMetadata): 
 }
 
 /** Starts the application, and returns a function that sends it a request and resolves with the status and the body. */
-export async function serve(metadata: ModuleMetadata): Promise<(path: string, body?: object) => Promise<string>> {
-  await (await createApp(metadata)).listen(0, '127.0.0.1');
+export async function serve(
+  metadata: ModuleMetadata,
+  beforeListen?: (app: INestApplication) => Promise<void>,
+): Promise<(path: string, body?: object) => Promise<string>> {
+  await createApp(metadata);
+  await beforeListen?.(app);
+  await app.listen(0, '127.0.0.1');
   const url = await app.getUrl();
   const headers = { 'content-type': 'application/json', accept: 'application/json, text/event-stream' };
   return async (path, body = {}) => {

@@ -1,5 +1,5 @@
-import { Injectable } from '@nestjs/common';
-import { McpModule, McpTransportType, Tool } from '@rekog/mcp-nest';
+import { Injectable, type INestApplication, type Type } from '@nestjs/common';
+import { McpController, McpStrategy, StreamableHttpTransport, Tool } from '@rekog/mcp-nest';
 import { Mutation, Router, TRPCModule } from 'nestjs-trpc';
 import { syncBuiltinESMExports } from 'node:module';
 import os from 'node:os';
@@ -13,24 +13,29 @@ process.env['NODE_ENV'] = 'production';
 os.hostname = () => SECRETS.host;
 syncBuiltinESMExports();
 
-const { Api, Procedure, createModule, path, body } = {
+async function connectMcp(app: INestApplication): Promise<void> {
+  const transports = [new StreamableHttpTransport({ enableJsonResponse: true })];
+  const strategy = new McpStrategy({ name: 'shop', version: '1', transports });
+  strategy.setHttpAdapter(app.getHttpAdapter());
+  app.connectMicroservice({ strategy });
+  await app.startAllMicroservices();
+}
+
+const { Api, Procedure, start, path, body } = {
   'nestjs-trpc': {
     Api: () => Router({ alias: 'api' }),
     Procedure: () => Mutation(),
-    createModule: () => TRPCModule.forRoot({ logger: { log() {}, warn() {}, error() {} } }),
+    start: (api: Type, service: Type) => {
+      const trpc = TRPCModule.forRoot({ logger: { log() {}, warn() {}, error() {} } });
+      return serve({ imports: [trpc], providers: [service, api] });
+    },
     path: '/trpc/api.invite',
     body: {},
   },
   '@rekog/mcp-nest': {
-    Api: () => Injectable(),
+    Api: () => McpController(),
     Procedure: () => Tool({ name: 'invite', description: 'Invites a customer.' }),
-    createModule: () =>
-      McpModule.forRoot({
-        name: 'shop',
-        version: '1',
-        transport: McpTransportType.STREAMABLE_HTTP,
-        streamableHttp: { enableJsonResponse: true, statelessMode: true },
-      }),
+    start: (api: Type, service: Type) => serve({ controllers: [api], providers: [service] }, connectMcp),
     path: '/mcp',
     body: { jsonrpc: '2.0', id: 1, method: 'tools/call', params: { name: 'invite', arguments: {} } },
   },
@@ -60,7 +65,7 @@ await report(['none', 'above', 'below', 'service'], async (place) => {
     }
   }
 
-  const post = await serve({ imports: [createModule()], providers: [Customers, Invitations] });
+  const post = await start(Invitations, Customers);
   const answers = await overlap.callTwice(() => post(path, body));
   const leaks = Object.entries(SECRETS).filter(([, secret]) => answers.join().includes(secret));
   return { answers, leaks: leaks.map(([name]) => name) };
