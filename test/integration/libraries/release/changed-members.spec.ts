@@ -59,7 +59,7 @@ async function warningsOf(library: string): Promise<string[]> {
 }
 
 describe('If a library renames a private member, guarded transactions commit, and one warning names it:', () => {
-  it.each<[string, RegExp, string, string, string]>([
+  it.each<[string, RegExp, string | string[], string, string]>([
     ['Prisma', /\b_executeRequest\b/, '@prisma/client', '@prisma/client', LATE],
     ['Prisma', /\b_engineConfig\b/, '@prisma/client', '@prisma/client', 'the schema of the adapter'],
     ['Prisma 8', /(?<=Symbol\(")activitySource/, '@prisma/orm-family-sql', '@prisma/orm-postgres', LATE],
@@ -85,9 +85,10 @@ describe('If a library renames a private member, guarded transactions commit, an
     ],
     ['postgres.js', /(?<=this\.)strings\b|(?<=\b(q|query|x|value)\.)strings\b/, 'postgres/', 'postgres', LATE],
     ['postgres.js', /(?<!Promise\.)\breject\b/, 'postgres/', 'postgres', LATE],
-    ['MikroORM', /\bgetExecutor\b/, '@mikro-orm', '@mikro-orm/core', LATE],
-  ])('%s, %s', async (library, member, scope, packageName, effect) => {
-    await rename(scope, member);
+    // The member belongs to Kysely, which npm can install inside or beside MikroORM.
+    ['MikroORM', /\bgetExecutor\b/, ['@mikro-orm', 'kysely'], '@mikro-orm/core', LATE],
+  ])('%s, %s', async (library, member, scopes, packageName, effect) => {
+    for (const scope of [scopes].flat()) await rename(scope, member);
     const start = `This version of ${packageName} (${CURRENT_VERSIONS[packageName]}) ${PHRASES.unsupportedVersion}`;
     const warnings = await warningsOf(library);
     expect(warnings).toEqual([expect.stringContaining(start)]);
