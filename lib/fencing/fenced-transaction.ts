@@ -1,6 +1,6 @@
 import { LockOptionsError } from '../common/errors.js';
 import { checkChoice } from '../common/options.js';
-import { findScopeOfRun } from '../locks/holding/lock-scope.js';
+import { findScopeOfRun } from '../locks/units/lock-scope.js';
 import { toClaim, type FenceOptions, type FencingLock, type ResourceAndToken } from './fence.js';
 import type { MysqlConnection, MysqlPool } from './libraries/mysql2.js';
 import type { PooledClient, SqlPool } from './libraries/pg.js';

@@ -1,7 +1,7 @@
 import { types } from 'node:util';
 import { LockOptionsError } from '../common/errors.js';
 import { definesMethods, isInspectable, readValue } from '../common/passive-reading.js';
-import type { LockScope } from './holding/lock-scope.js';
+import type { LockScope } from './units/lock-scope.js';
 
 /**
  * @param argument what follows the callback of `withLock`, where @nestjs/locks takes its options

@@ -7,10 +7,10 @@ import { fullMessageOf, quote, stackOf } from '../common/redact.js';
 import type { Keys } from './acquiring/acquirer.js';
 import { ElectionFailures } from './election-failures.js';
 import type { HeldLock } from './holding/held-lock.js';
-import { closeScope, runInScope } from './holding/lock-scope.js';
 import type { LockCallContext } from './lock-call-context.js';
 import { LockCall } from './lock-call.js';
-import { findScope } from './holding/lock-scope.js';
+import { findScope } from './units/lock-scope.js';
+import { runInUnit } from './units/unit.js';
 import type { Lock } from './lock.js';
 import { toElectionSettings, type LockSettings } from './lock.options.js';
 import { ReentrantLock } from './holding/reentrancy.js';
@@ -160,9 +160,9 @@ export class LeaderElector implements Election {
     // A listener of the event `granted` can have stopped the election.
     if (this.#stopped.signal.aborted) return heldLock.release().then(() => 'failed');
     const lock = (this.#lock = new LeaderLock(heldLock));
-    const scope = call.openScope(lock);
-    const term = runInScope(scope, () => this.#lead(lock, startedAt)).finally(() => {
-      closeScope(scope);
+    const unit = call.openUnit(lock);
+    const term = runInUnit(unit, () => this.#lead(lock, startedAt)).finally(() => {
+      unit.end();
       return heldLock.release();
     });
     // The callbacks can still run after a loss of the lock.

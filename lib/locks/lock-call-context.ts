@@ -2,7 +2,6 @@ import type { Runtime } from '../common/runtime.js';
 import type { Capabilities } from '../stores/capabilities.js';
 import type { LockStore } from '../stores/lock-store.js';
 import type { Acquirer } from './acquiring/acquirer.js';
-import type { DefaultWaits } from './acquiring/default-wait.js';
 import type { Semaphores } from './acquiring/semaphore.js';
 import type { StalledHolders } from './acquiring/stalled-holders.js';
 import type { Waiters } from './acquiring/waiters.js';
@@ -13,7 +12,8 @@ import type { CallTracer, LockEventReporter } from './lock-events.js';
 import type { LockLog, LockWarnings } from './lock-warnings.js';
 import type { LockSettings } from './lock.options.js';
 import type { Shutdown } from './shutdown/shutdown.js';
-import type { OpenTransactions } from './transactions/open-transactions.js';
+import type { DefaultWaits } from './units/default-wait.js';
+import type { Keepers } from './units/keepers.js';
 
 /** What all calls of a manager share. */
 export interface LockCallContext {
@@ -33,7 +33,7 @@ export interface LockCallContext {
   readonly shutdown: Shutdown;
   readonly reporter: LockEventReporter;
   readonly warnings: LockWarnings;
-  readonly transactions: OpenTransactions;
+  readonly keepers: Keepers;
   readonly forcedReleases: ForcedReleases;
   readonly stalledHolders: StalledHolders;
 }

@@ -6,8 +6,9 @@ import { MarkQuery } from './acquiring/mark-query.js';
 import type { Waiters } from './acquiring/waiters.js';
 import { marksToRead, marksToWrite, type CompletedWork, type KnownMarks } from './completed-work.js';
 import type { HeldLock } from './holding/held-lock.js';
+import type { Completion } from './holding/marked-release.js';
 import type { LockSettings } from './lock.options.js';
-import type { TransactionCall } from './transactions/transaction-call.js';
+import type { Borrowing } from './units/borrowing.js';
 
 interface OnceContext {
   readonly store: Pick<LockStore, 'combinesMarks'>;
@@ -17,7 +18,7 @@ interface OnceContext {
 
 /** What the call for the lock does itself. */
 export interface OnceSource {
-  readonly transaction: TransactionCall | undefined;
+  readonly borrowing: Borrowing | undefined;
   readonly isTransferred: boolean;
   acquire(settings: LockSettings): Promise<HeldLock>;
   /** Returns what is left of the wait, in ms. */
@@ -45,8 +46,8 @@ export class OnceCall {
   async acquire(): Promise<HeldLock> {
     const { keys, settings, source } = this;
     const { store, waiters } = this.context;
-    // A transaction may lend some of the keys, so that no attempt asks for the first one.
-    const isCombined = store.combinesMarks === true && !source.transaction && !source.isTransferred;
+    // A keeper may lend some of the keys, so that no attempt asks for the first one.
+    const isCombined = store.combinesMarks === true && !source.borrowing && !source.isTransferred;
     let names = isCombined ? [...marksToRead(keys, settings), ...(settings.marksToPrefetch ?? [])] : [];
     // Behind other calls of this process, the first attempt can be far away.
     if (!isCombined || waiters.nextCall(keys[0])) await this.#refuseDone().catch(this.#throwUnlessWaiting);
@@ -71,11 +72,11 @@ export class OnceCall {
     }
   }
 
-  /** Marks the work as done with the release of its lock. Returns undefined if the marks need requests of their own. */
-  releaseAsDone(lock: HeldLock, onUnmarked: (error: unknown) => void): Promise<boolean> | undefined {
+  /** Returns what lets the release mark the work as done. Undefined if the marks need requests of their own. */
+  toCompletion(onUnmarked: (error: unknown) => void): Completion | undefined {
     if (!this.#granted) return undefined;
     const { grant, known } = this.#granted;
-    return lock.releaseAsDone({ grant, marks: marksToWrite(this.keys, this.settings, known), onUnmarked });
+    return { grant, marks: marksToWrite(this.keys, this.settings, known), onUnmarked };
   }
 
   /** Resolves with undefined if marks have refused an attempt, but don't show that the work is done. */
@@ -107,14 +108,14 @@ export class OnceCall {
   async #checkGrant(lock: HeldLock, markQuery: MarkQuery | undefined): Promise<void> {
     const grant = markQuery?.grantOf(lock);
     const known: KnownMarks = new Map(grant?.hasNoMarks ? markQuery!.names.map((name) => [name, false]) : []);
-    this.source.transaction?.refuseDone(this.keys, this.settings);
+    this.source.borrowing?.refuseDone(this.keys, this.settings);
     await this.#refuseDoneName(known);
     this.#granted = grant && { grant, known };
   }
 
   async #refuseDone(): Promise<void> {
     const { keys, settings } = this;
-    this.source.transaction?.refuseDone(keys, settings);
+    this.source.borrowing?.refuseDone(keys, settings);
     await this.context.completedWork.refuseDone(keys, settings.once!, settings);
   }
 

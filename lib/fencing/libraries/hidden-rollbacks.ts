@@ -1,5 +1,5 @@
 import { types } from 'node:util';
-import type { TransactionWatch } from '../../locks/transactions/transaction-watch.js';
+import type { TransactionWatch } from '../transactions/transaction-watch.js';
 import { hasCode, IN_FAILED_TRANSACTION, MYSQL_ROLLBACKS, PRISMA_WRITE_CONFLICT } from '../database-errors.js';
 import { hasMethods } from '../fence.js';
 import { intercept, type Interceptor } from '../transactions/interceptors.js';
@@ -23,7 +23,7 @@ export async function endIfRefused(watch: TransactionWatch, send: (sql: string) 
 
 /** For the libraries that hide the answer to `COMMIT`. It costs a request, so only if a marker waits for the commit. */
 export async function endIfAborted(watch: TransactionWatch, tx: any): Promise<void> {
-  if (!watch.hasWork || verifiedTransactions.has(tx)) return;
+  if (watch.workCount === 0 || verifiedTransactions.has(tx)) return;
   await endIfRefused(watch, (sql) => sendIfPostgres(tx, sql));
 }
 

@@ -1,5 +1,5 @@
 import { setImmediate } from '../../common/runtime.js';
-import { TransactionWatch } from '../../locks/transactions/transaction-watch.js';
+import { TransactionWatch } from '../transactions/transaction-watch.js';
 import { intercept } from '../transactions/interceptors.js';
 import { endIfAborted, prismaTransactionId, watchDeadlocks } from './hidden-rollbacks.js';
 import { after, endsWith } from './transaction-ends.js';

@@ -1,6 +1,6 @@
 import { definesMethods, isInspectable, isObject } from '../../common/passive-reading.js';
-import { currentLink, scopesOf, type LockScope } from '../../locks/holding/lock-scope.js';
-import type { TransactionWatch } from '../../locks/transactions/transaction-watch.js';
+import { scopesOf, type LockScope } from '../../locks/units/lock-scope.js';
+import type { TransactionWatch } from '../transactions/transaction-watch.js';
 import { intercept, type Interceptor } from '../transactions/interceptors.js';
 import { after, providedTransactions, watchPromise } from './transaction-ends.js';
 
@@ -105,7 +105,7 @@ export function hookProvider(provider: object): void {
 
 /** Returns the running work that is inside of the transaction of its caller. */
 function findUnsavedWork(): LockScope[] {
-  return scopesOf(currentLink()).filter(({ hasCommitted }) => hasCommitted === false);
+  return scopesOf().filter(({ isUnsaved }) => isUnsaved);
 }
 
 /** Tells that work when it has committed a transaction of its own. */
@@ -113,6 +113,6 @@ function noteCommit(commit: Promise<unknown>, isOutermost = (): boolean => true)
   const scopes = findUnsavedWork();
   if (scopes.length === 0) return commit;
   return after(commit, (hasSucceeded) => {
-    if (hasSucceeded && isOutermost()) for (const scope of scopes) scope.hasCommitted = true;
+    if (hasSucceeded && isOutermost()) for (const scope of scopes) scope.savedByItself();
   });
 }

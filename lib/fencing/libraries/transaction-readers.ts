@@ -1,6 +1,6 @@
 import { types } from 'node:util';
 import { definesMethods, isInspectable, readValue } from '../../common/passive-reading.js';
-import type { ObservedTransaction } from '../../locks/transactions/transaction-watch.js';
+import type { ObservedTransaction } from '../transactions/transaction-watch.js';
 import { watchDeadlocks } from './hidden-rollbacks.js';
 import { watchPrisma } from './prisma-transaction-ends.js';
 import {

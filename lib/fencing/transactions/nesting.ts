@@ -1,9 +1,9 @@
-import { AsyncResource } from 'node:async_hooks';
 import { LockOptionsError } from '../../common/errors.js';
 import { waitAtMost } from '../../common/promises.js';
 import { systemRuntime } from '../../common/runtime.js';
 import { HeldLock } from '../../locks/holding/held-lock.js';
-import { findScope } from '../../locks/holding/lock-scope.js';
+import { findScope } from '../../locks/units/lock-scope.js';
+import { currentUnits, type Units } from '../../locks/units/unit.js';
 import { ReentrantLock } from '../../locks/holding/reentrancy.js';
 import type { Claim } from '../fence.js';
 import type { Database } from './database.js';
@@ -26,11 +26,12 @@ const WAITING_ADVICE =
 
 /** Returns a function that tells later whether the running code is a part of the work of a lock. */
 export function rememberLocks(): (lock: HeldLock) => boolean {
-  return AsyncResource.bind(isInWorkOf);
+  const units = currentUnits();
+  return (lock) => isInWorkOf(lock, units);
 }
 
-function isInWorkOf(lock: HeldLock): boolean {
-  return findScope((scope) => scope.lock === lock) !== undefined;
+function isInWorkOf(lock: HeldLock, units?: Units): boolean {
+  return findScope((scope) => scope.lock === lock, units) !== undefined;
 }
 
 /**

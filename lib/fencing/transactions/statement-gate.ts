@@ -1,5 +1,5 @@
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { EventEmitter } from 'node:events';
-import { AsyncVariable } from '../../common/async-variable.js';
 import { LockOptionsError } from '../../common/errors.js';
 import { hasCode, IN_FAILED_TRANSACTION, MYSQL_ROLLBACKS } from '../database-errors.js';
 import type { SqlDialect } from '../sql-session.js';
@@ -13,7 +13,7 @@ export const ONLY_THE_GUARD_MAY_END = 'Only fencedTransaction may end this trans
 const ignore = (): void => undefined;
 
 /** The turn in the queue of a gate that has started the running code. */
-const turns = new AsyncVariable<object>();
+const turns = new AsyncLocalStorage<object>();
 
 /**
  * Lets the statements of the work through unchanged, or refuses them if they would run without the claim: after the work

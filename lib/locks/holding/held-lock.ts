@@ -45,6 +45,9 @@ export type LockSummary = Pick<Lock, 'key' | 'keys' | 'mode' | 'slots' | 'held'>
  */
 type Usage = 'unused' | 'acquired' | 'scoped' | 'awaitsMark';
 
+/** Give it a `completion` only if the lock `endsWithNextRelease`. */
+export type HolderRelease = (completion?: Completion) => Promise<boolean>;
+
 const ORIGINAL = Symbol('original lock');
 
 const WORK_HAS_THROWN =
@@ -234,15 +237,15 @@ export class HeldLock extends Lock implements LivingLock {
     if (this.ttlMs > defaultTtlMs) this.#life.renewal.bringForward();
   }
 
-  /** Keeps the lock for a re-entered call. Returns the release function of that call. */
-  addHolder(): () => Promise<boolean> {
+  /** Keeps the lock for a re-entered call, a borrower or a keeper. Returns the release function of that holder. */
+  addHolder(): HolderRelease {
     const holders = (this.#innerHolders ??= new InnerHolders());
     holders.entered();
-    return async () => {
+    return async (completion) => {
       holders.left();
       if (!holders.isReleaseDue) return this.#life.isValid;
       if (holders.hasOuterFailed) this.abortRemainingWork();
-      return this.release();
+      return (completion && this.releaseAsDone(completion)) ?? this.release();
     };
   }
 
@@ -358,6 +361,11 @@ export class HeldLock extends Lock implements LivingLock {
 
   get isReentered(): boolean {
     return this.#innerHolders?.isEmpty === false;
+  }
+
+  /** Whether the lock is valid, and has only one holder left, which is not its own call. */
+  get endsWithNextRelease(): boolean {
+    return this.#innerHolders?.isLastAfterOuter === true && this.#life.isValid;
   }
 
   get isJustOutlived(): boolean {

@@ -16,6 +16,11 @@ export class InnerHolders {
     return this.isEmpty && this.#outerReleasedAt !== undefined;
   }
 
+  /** Whether one holder is left, after the outer call has released the lock. */
+  get isLastAfterOuter(): boolean {
+    return this.#count === 1 && this.#outerReleasedAt !== undefined;
+  }
+
   /** Whether the work of the outer call has thrown while these calls still held the lock. */
   get hasOuterFailed(): boolean {
     return this.#hasOuterFailed;

@@ -1,8 +1,8 @@
 import { roleOf } from '../method-role.js';
 import { callDirectly } from './direct-call.js';
+import { runQueueJob } from './handler-unit.js';
 import type { Caller, MethodCall } from './method-call.js';
 import { failJob } from './queue-call.js';
-import { runQueueJob } from './queue-jobs.js';
 
 type Done = (error?: unknown, result?: unknown) => void;
 

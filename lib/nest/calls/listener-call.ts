@@ -5,19 +5,13 @@ import {
   LockUnavailableError,
   type LockShutdownError,
 } from '../../common/errors.js';
-import {
-  isDirectCall,
-  isOutcomeRead,
-  isOutcomeReturned,
-  mayBeAwaited,
-  withSender,
-  type Sender,
-} from '../internals/listeners.js';
+import { isDirectCall, isOutcomeRead, isOutcomeReturned, mayBeAwaited, type Sender } from '../internals/listeners.js';
+import { invokerOf, runOutsideOfInvocation } from '../invocation.js';
 import { roleOf } from '../method-role.js';
 import { callDirectly } from './direct-call.js';
 import { droppedEventsOf } from './dropped-events.js';
 import { logger } from '../call-logger.js';
-import { HandlerRun } from './handling.js';
+import { HandlerUnit } from './handler-unit.js';
 import type { Caller, MethodCall } from './method-call.js';
 
 /** A call that a shutdown has abandoned still gets its error if the process lives on. */
@@ -29,7 +23,11 @@ const senders = new WeakMap<MethodCall, Sender>();
  * with its method. A shutdown serves these calls until the lock store closes.
  */
 export const listenerCaller: Caller = {
-  call: (call) => withSender(call.method.prototype, call.method.name, (sender) => callListener(call, sender)),
+  call(call) {
+    const invoker = invokerOf(call.method);
+    if (invoker !== 'emit' && invoker !== 'emitAsync') return callListener(call, undefined);
+    return runOutsideOfInvocation(() => callListener(call, invoker));
+  },
 
   onRefused(call, error) {
     const sender = senders.get(call);
@@ -61,10 +59,10 @@ function callListener(call: MethodCall, sender: Sender): unknown {
 }
 
 function callPatiently(call: MethodCall, isAwaitable: boolean): unknown {
-  // The scheduler calls such a method too. For an event, `observeHandlers` has begun the run already.
+  // The scheduler calls such a method too. For an event, `observeHandlers` has opened the unit already.
   if (roleOf(call.method).isScheduled) return callDirectly(call);
-  const onAbandoned = (error: LockShutdownError): void => reportDropped(call, error);
-  return new HandlerRun(call.args, { mayBeAwaited: isAwaitable, onAbandoned }).run(() => callDirectly(call));
+  const callAbandoned = (error: LockShutdownError): void => reportDropped(call, error);
+  return new HandlerUnit(call.args, { canBeAwaitedByParent: isAwaitable, callAbandoned }).run(() => callDirectly(call));
 }
 
 function reportDropped(call: MethodCall, error: LockError): void {

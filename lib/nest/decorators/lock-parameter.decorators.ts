@@ -1,6 +1,6 @@
 import { isDate } from 'node:util/types';
 import { LockOptionsError } from '../../common/errors.js';
-import { currentTick } from '../../jobs/job.js';
+import { findTickScope } from '../../jobs/job.js';
 import type { Lock } from '../../locks/lock.js';
 import { describeMethod, type MethodName } from '../locked-method.js';
 
@@ -75,7 +75,7 @@ export function CurrentLock(): LockParameterDecorator {
  */
 export function ScheduledTime(): LockParameterDecorator {
   return lockParameter(SCHEDULED_TIME, () => {
-    const time = currentTick.getStore()?.tick.time;
+    const time = findTickScope()?.tick.time;
     return time === undefined ? undefined : new Date(time);
   });
 }

@@ -1,5 +1,5 @@
 import type { HttpAdapterHost } from '@nestjs/core';
-import { findScope } from '../../locks/holding/lock-scope.js';
+import { findScope } from '../../locks/units/lock-scope.js';
 import { findPrototypeOfReplies, type Reply } from '../internals/fastify-reply.js';
 import { onResponseEnd, wrapMethod } from './response-events.js';
 
@@ -14,7 +14,7 @@ export function endLockedWaitsForReplies(http: HttpAdapterHost): void {
   const original = prototype?.then;
   if (!prototype || typeof original !== 'function' || replacements.has(original)) return;
   const replacement: Reply['then'] = function (fulfilled, rejected) {
-    if (!findScope(() => true)) return original.call(this, fulfilled, rejected);
+    if (!findScope()) return original.call(this, fulfilled, rejected);
     new Promise<void>((resolve, reject) => {
       original.call(this, resolve, reject);
       onResponseEnd(this.raw, () => resolve());

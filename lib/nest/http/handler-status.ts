@@ -1,7 +1,7 @@
 import type { ServerResponse } from 'node:http';
-import { AsyncVariable } from '../../common/async-variable.js';
 import { nextTick } from '../../common/runtime.js';
-import { runsForRequest } from './open-requests.js';
+import { findUnit, runInUnit, type Unit } from '../../locks/units/unit.js';
+import { runsForRequest } from './request-unit.js';
 
 export const FIRST_ERROR_STATUS = 400;
 
@@ -10,13 +10,12 @@ const BODY_EVENTS: readonly (string | symbol)[] = ['data', 'readable', 'end', 'e
 /** These throw or emit an error when the response has been sent. */
 const WRITING_METHODS = ['setHeader', 'appendHeader', 'removeHeader', 'writeHead', 'write', 'end'] as const;
 
-const runningHandler = new AsyncVariable<HandlerStatus>();
-
 /**
  * Keeps the status of a route handler apart from an error that other code sends in its place, such as the 408 of a
- * timeout interceptor. Both write to the same response, so the async context of each write tells them apart.
+ * timeout interceptor. Both write to the same response, so the unit of each write tells them apart.
  */
-export class HandlerStatus {
+export class HandlerStatus implements Unit {
+  readonly isOpen = false;
   #statusIfReplaced: number | undefined;
   #isRunning = false;
 
@@ -34,7 +33,7 @@ export class HandlerStatus {
     this.#bindBodyEvents();
     this.#isRunning = true;
     try {
-      return await runningHandler.run(this, handler);
+      return await runInUnit(this, handler);
     } finally {
       this.#isRunning = false;
     }
@@ -42,7 +41,7 @@ export class HandlerStatus {
 
   /** A callback can lose its context. Its status then counts as the handler's, so that failed work is never done. */
   get isOtherCode(): boolean {
-    return this.#isRunning && runningHandler.getStore() !== this && runsForRequest(this.response);
+    return this.#isRunning && findUnit(HandlerStatus) !== this && runsForRequest(this.response);
   }
 
   #watchStatus(): void {
@@ -76,7 +75,7 @@ export class HandlerStatus {
     if (typeof request.emit !== 'function') return;
     const emit = request.emit.bind(request) as (event: string | symbol, ...args: unknown[]) => boolean;
     request.emit = (event: string | symbol, ...args: unknown[]) =>
-      BODY_EVENTS.includes(event) ? runningHandler.run(this, emit, event, ...args) : emit(event, ...args);
+      BODY_EVENTS.includes(event) ? runInUnit(this, emit, event, ...args) : emit(event, ...args);
   }
 
   /**

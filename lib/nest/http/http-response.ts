@@ -8,8 +8,8 @@ import { AnsweredException, routeWasRefused } from '../errors/started-responses.
 import { markAsSkipped } from '../internals/event-streams.js';
 import { sentStatusOf } from '../internals/sent-status.js';
 import { FIRST_ERROR_STATUS } from './handler-status.js';
-import { InterceptorChain, type WaitingLock } from './interceptor-chain.js';
-import { markAsEndless } from './open-requests.js';
+import { InterceptorChain } from './interceptor-chain.js';
+import { markAsEndless } from './request-unit.js';
 import { destroyResponse, onResponseEnd, onResponseStart } from './response-events.js';
 import { isStream } from './streams.js';
 import { WorkOutcome, type ResponseParameters } from './work-outcome.js';
@@ -80,7 +80,7 @@ export class HttpResponse {
   }
 
   /** Undefined if the route has none. */
-  interceptors<Kept extends WaitingLock>(): InterceptorChain<Kept> | undefined {
+  get interceptors(): InterceptorChain | undefined {
     return InterceptorChain.of(this.response);
   }
 

@@ -1,14 +1,21 @@
 import type { CallHandler, ExecutionContext, NestInterceptor } from '@nestjs/common';
 import type { ServerResponse } from 'node:http';
 import { Observable, type Subscriber, type Subscription } from 'rxjs';
-import { LockLoan } from '../../locks/holding/lock-loan.js';
+import type { Keeper } from '../../locks/units/keeper.js';
+import { runInUnit, type Unit } from '../../locks/units/unit.js';
 import { lacksTeardown, partsOf, watchLastSteps } from '../internals/subscriptions.js';
 import { HandlerAttempt } from './handler-attempt.js';
 
-/** A lock whose handler has ended, and which waits for the interceptors. */
-export interface WaitingLock {
+/** A call of the handler, which keeps its lock for the interceptors. */
+interface HandlerCall extends Keeper {
   /** Resolves when the lock is released. Rejects if it was lost. */
-  release(): Promise<void>;
+  interceptorsEnded(): Promise<void>;
+}
+
+/** Lets the interceptors borrow the key of their route. It drops the call at its end, because that has the response. */
+class InterceptorUnit implements Unit {
+  readonly isOpen = false;
+  lender: HandlerCall | undefined;
 }
 
 const chains = new WeakMap<ServerResponse, InterceptorChain>();
@@ -33,8 +40,8 @@ export function watchInterceptors(interceptors: NestInterceptor[]): NestIntercep
 }
 
 /** The interceptors of one request. They run as they do without a lock, but the answer waits for the release. */
-export class InterceptorChain<Kept extends WaitingLock = WaitingLock> {
-  readonly loan = new LockLoan();
+export class InterceptorChain {
+  readonly unit = new InterceptorUnit();
   #attempt: HandlerAttempt | undefined;
   /** How many subscriptions to interceptors have not ended. */
   #running = 0;
@@ -42,16 +49,17 @@ export class InterceptorChain<Kept extends WaitingLock = WaitingLock> {
   #cancelled = 0;
   /** The calls of the handler that wait for their lock, or whose work runs. */
   readonly #openCalls = new Set<object>();
-  #keptLock: Kept | undefined;
+  /** The last call that has passed a result to the interceptors under its lock. It can have ended since. */
+  #lastCall: HandlerCall | undefined;
   #refusal: unknown;
 
   /** Undefined if the route has no interceptors. */
-  static of<Kept extends WaitingLock>(response: ServerResponse): InterceptorChain<Kept> | undefined {
-    return chains.get(response) as InterceptorChain<Kept> | undefined;
+  static of(response: ServerResponse): InterceptorChain | undefined {
+    return chains.get(response);
   }
 
   constructor(
-    private readonly response: ServerResponse,
+    readonly response: ServerResponse,
     private readonly handlerLevel: number,
   ) {}
 
@@ -60,24 +68,23 @@ export class InterceptorChain<Kept extends WaitingLock = WaitingLock> {
     return this.#attempt;
   }
 
-  /** The lock that was kept last. It can have been released since. */
-  get keptLock(): Kept | undefined {
-    return this.#keptLock;
-  }
-
   /** Whether the lock of a call that has just ended must wait. A parallel call of the handler may need its key. */
   needsLock(attempt: HandlerAttempt): boolean {
     return this.#running > 0 && this.#openCalls.size === 0 && attempt.isAwaited;
   }
 
-  /** Releases `lock` when the interceptors have ended. */
-  keep(lock: Kept): void {
-    this.#keptLock = lock;
+  /** `call` must be open. Tells it when the interceptors have ended. */
+  lendFrom(call: HandlerCall): void {
+    const { unit } = this;
+    this.#lastCall = unit.lender = call;
+    call.onEnd(() => unit.lender === call && (unit.lender = undefined));
   }
 
-  callStarted(call: object): void {
+  /** Returns the earlier call that may still have its lock. */
+  callStarted<Call extends HandlerCall>(call: Call): Call | undefined {
     this.#openCalls.add(call);
     this.#refusal = undefined;
+    return this.#lastCall as Call | undefined;
   }
 
   callEnded(call: object): void {
@@ -89,7 +96,7 @@ export class InterceptorChain<Kept extends WaitingLock = WaitingLock> {
   }
 
   watch(level: number, next: CallHandler): Observable<unknown> {
-    const values = this.loan.run(() => next.handle());
+    const values = runInUnit(this.unit, () => next.handle());
     return new Observable((subscriber) => this.#subscribe(level, values, subscriber));
   }
 
@@ -106,12 +113,12 @@ export class InterceptorChain<Kept extends WaitingLock = WaitingLock> {
       state = 'ended';
       return isHandler ? undefined : this.#interceptorEnded();
     };
-    // An Observable of the handler emits in the async context of its work, which has no loan.
+    // An Observable of the handler emits in the async context of its work, which is outside of the unit.
     const source = values.subscribe({
       next: (value) => {
         attempt()?.levelAnswered(level);
         state = 'passing';
-        this.loan.run(() => subscriber.next(value));
+        runInUnit(this.unit, () => subscriber.next(value));
         if (state === 'passing') state = 'waiting';
       },
       error: (error: unknown) => {
@@ -119,14 +126,14 @@ export class InterceptorChain<Kept extends WaitingLock = WaitingLock> {
         const released = end();
         const fail = (): void => subscriber.error(this.#errorForFilters(error));
         if (level === 0) released!.then(fail, fail);
-        else this.loan.run(() => subscriber.error(error));
+        else runInUnit(this.unit, () => subscriber.error(error));
       },
       complete: () => {
         attempt()?.levelAnswered(level);
         const released = end();
         const fail = (error: unknown): void => subscriber.error(error);
         if (level === 0) released!.then(() => subscriber.complete(), fail);
-        else this.loan.run(() => subscriber.complete());
+        else runInUnit(this.unit, () => subscriber.complete());
       },
     });
     return () => {
@@ -161,7 +168,9 @@ export class InterceptorChain<Kept extends WaitingLock = WaitingLock> {
   #interceptorEnded(): Promise<void> {
     this.#running--;
     // rxjs ends the inner subscriptions, and runs `finalize`, after it has passed on the end.
-    const released = Promise.resolve().then(() => (this.#running === 0 ? this.#keptLock?.release() : undefined));
+    const released = Promise.resolve().then(() =>
+      this.#running === 0 ? this.#lastCall?.interceptorsEnded() : undefined,
+    );
     released.catch(ignore);
     return released;
   }

@@ -1,4 +1,4 @@
-import { currentTick } from '../../jobs/job.js';
+import { findTickScope } from '../../jobs/job.js';
 import { RUNS_WITHOUT_TICK, type CronJob } from './cron-job.js';
 
 export const UNOBSERVED_METHODS =
@@ -61,5 +61,5 @@ export class TickCheck {
 }
 
 function hasTick(): boolean {
-  return currentTick.getStore() !== undefined;
+  return findTickScope() !== undefined;
 }

@@ -1,6 +1,5 @@
 import type { HttpAdapterHost } from '@nestjs/core';
 import type { Server } from 'node:http';
-import { AsyncVariable } from '../../common/async-variable.js';
 import { errorObservers } from '../../common/error-observers.js';
 import {
   LockBusyError,
@@ -13,7 +12,8 @@ import {
 import { stackOf } from '../../common/redact.js';
 import { setImmediate } from '../../common/runtime.js';
 import { UnawaitedCallError } from '../../fencing/transactions/nesting.js';
-import { currentTick } from '../../jobs/job.js';
+import { findTickScope } from '../../jobs/job.js';
+import { findUnit, runInUnit, type Unit } from '../../locks/units/unit.js';
 import { onExpressRequest } from '../internals/express-requests.js';
 import type { NestServer } from '../internals/microservices.js';
 import { createLogger } from '../logger.js';
@@ -40,8 +40,10 @@ errorObservers.add((error) => {
 
 /** Another application of the process may serve already, and must not hide these errors. */
 const failuresOfStarts = new WeakSet<object>();
-/** Set in the startup hooks of an application without a server, and in all that they start. */
-const startedByHook = new AsyncVariable<true>();
+/** The startup hooks of an application without a server. */
+class StartupUnit implements Unit {
+  readonly isOpen = false;
+}
 
 /**
  * Logs a refusal or a lost lock that nobody handles, once the application serves. Before that, and in the code of a
@@ -84,7 +86,7 @@ export class UnhandledRefusals implements RejectionHandler {
    */
   runStartupHooks<T>(callHooks: () => T): T {
     const hasServer = this.#hasMicroservice || Boolean(this.http.httpAdapter);
-    return hasServer ? callHooks() : startedByHook.run(true, callHooks);
+    return hasServer ? callHooks() : runInUnit(new StartupUnit(), callHooks);
   }
 
   applicationStarted(): void {
@@ -120,7 +122,7 @@ export class UnhandledRefusals implements RejectionHandler {
 
   get #serves(): boolean {
     if (!this.#hasStarted) return false;
-    return this.#hasListened || startedByHook.getStore() === true || currentTick.getStore() !== undefined;
+    return this.#hasListened || findUnit(StartupUnit) !== undefined || findTickScope() !== undefined;
   }
 }
 

@@ -82,7 +82,9 @@ export async function startIntercepted(route: InterceptedRoute) {
   const adapter = platform === 'Fastify' ? new FastifyAdapter() : new ExpressAdapter();
   const application = await startRoutes(Orders, {}, configure, { store, adapter });
   const { app, url, locks } = application;
-  locks.on('granted', () => void seen.grants++);
+  // A call that borrows a key has this event too, but no token of its own.
+  const tokens = new Set<number>();
+  locks.on('granted', ({ fencingToken }) => void (seen.grants = tokens.add(fencingToken).size));
   const otherInstance = new LockManager(store);
 
   /** Sends a request. Returns a function that disconnects, and resolves when the server has noticed that. */

@@ -129,6 +129,16 @@ describe('The lock of a route with interceptors', () => {
     expect([new Set(answers), saved]).toEqual([new Set(['201 paid']), 200]);
   });
 
+  it.each([{ mode: 'shared' }, { slots: 2 }] as const)('lasts until the commit with %j', async (options) => {
+    const commit = gate();
+    const { post, locks } = await startIntercepted({ options, interceptors: [transaction(commit.pass)] });
+    const answer = post();
+    await commit.begun;
+    expect((await locks.health()).held).toBe(1);
+    commit.end();
+    expect([await answer, (await locks.health()).held]).toEqual(['201 paid', 0]);
+  });
+
   it('lasts until a rollback has ended, and is released before the error is sent', async () => {
     const rollback = gate();
     const interceptors = [piping(rx.catchError((error: Error) => rollback.pass().then(() => Promise.reject(error))))];
@@ -409,7 +419,7 @@ describe('A call of an interceptor for the key of its route', () => {
     return { ...application, results };
   }
 
-  it.each(FORMS)('re-enters the lock (%s)', async (form) => {
+  it.each(FORMS)('borrows the key (%s)', async (form) => {
     const calls = async (locks: LockManager): Promise<unknown> => {
       await (await locks.acquire('order')).release();
       return locks.withLock('order', (lock) => lock.held);
@@ -478,11 +488,18 @@ describe('A call of an interceptor for the key of its route', () => {
     expect([steps.join(' '), seen.grants, logs]).toEqual(['begin end begin end begin end', 1, []]);
   });
 
-  it.each([
-    [['order', 'stock'], {}],
-    [['order'], { mode: 'shared' }],
-  ])('gets %j after the release if the lock of the route, with %j, is not enough', async (keys, options) => {
-    const { post, results, seen } = await start((locks) => locks.withLock(keys, () => 'ran'), { options });
+  it('gets a further key while the route keeps its own', async () => {
+    const calls = async (locks: LockManager): Promise<unknown> => [
+      await locks.withLock(['order', 'stock'], () => 'ran'),
+      await locks.isLocked('order'),
+    ];
+    const { post, results, isLocked } = await start(calls);
+    expect([await post(), results, await isLocked()]).toEqual(['201 paid', [['ran', true]], false]);
+  });
+
+  it('gets the key after the release if the route has only a shared lock', async () => {
+    const calls = (locks: LockManager): Promise<unknown> => locks.withLock('order', () => 'ran');
+    const { post, results, seen } = await start(calls, { options: { mode: 'shared' } });
     expect([await post(), results, seen.grants]).toEqual(['201 paid', ['ran'], 2]);
   });
 
@@ -501,7 +518,7 @@ describe('A call of an interceptor for the key of its route', () => {
     work.end();
   });
 
-  it('is the only one that re-enters: a task of the method, and another request wait', async () => {
+  it('is the only one that borrows: a task of the method, and another request wait', async () => {
     const commit = gate();
     let hasTaskRun = false;
     const startTask = (run: number): void => {

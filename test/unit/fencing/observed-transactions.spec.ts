@@ -198,7 +198,7 @@ describe('A transaction of @nestjs-cls/transactional whose callback is repeated,
   it('repeats work with `once`, because the first attempt was rolled back', async () => {
     const { locks } = start();
     const host = new TransactionHost();
-    locks.context.transactions.searchWith(createProviderSearch([host]));
+    locks.context.keepers.searchWith(createProviderSearch([host]));
     const work = jest.fn();
     const pay = () => locks.withLock('wallet', { once: 'pay', rememberFor: '1d' }, work);
     await host._options.wrapWithTransaction({}, pay, (tx) => (host.tx = tx));

@@ -4,7 +4,7 @@ import { setImmediate } from 'node:timers/promises';
 import { endsAtDeadlock } from '../../../lib/fencing/libraries/hidden-rollbacks.js';
 import { watchPromise } from '../../../lib/fencing/libraries/transaction-ends.js';
 import { readTransaction } from '../../../lib/fencing/libraries/transaction-readers.js';
-import { TransactionWatch } from '../../../lib/locks/transactions/transaction-watch.js';
+import { TransactionWatch } from '../../../lib/fencing/transactions/transaction-watch.js';
 import { deferred } from '../../integration/nest/deferred.js';
 import { FakeTransaction } from '../../integration/nest/fake-transaction.js';
 
@@ -17,7 +17,7 @@ const nativeClient = (status: string): object => ({ native: { getTransactionStat
 
 const watchOf = async (tx: object): Promise<TransactionWatch> => (await readTransaction(tx)!.watch!())!;
 const stateOf = (watch: TransactionWatch): string =>
-  watch.isOpen ? 'open' : watch.hasCommitted ? 'committed' : 'rolled back';
+  watch.isOpen ? 'open' : watch.hasSucceeded ? 'committed' : 'rolled back';
 
 /** Returns the state of a transaction after these steps. */
 async function stateAfter<Tx extends object>(tx: Tx, steps: (tx: Tx) => unknown): Promise<string> {

@@ -2,7 +2,7 @@ import { describe, expect, it, jest } from '@jest/globals';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { LockReentryError } from '../../../lib/common/errors.js';
-import { handlesInContext } from '../../../lib/locks/holding/acquired-handles.js';
+import { currentUnits } from '../../../lib/locks/units/unit.js';
 import { manualLocks, watch } from '../../support/locks/manual-locks.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 
@@ -162,7 +162,7 @@ describe('Re-entry', () => {
     const { locks } = manualLocks();
     await locks.withLock('a', async () => {
       for (let round = 0; round < 5; round++) await (await locks.acquire('a', { reentrant: true })).release();
-      expect(handlesInContext().length).toBeLessThan(2);
+      expect(currentUnits().length).toBeLessThan(3);
     });
   });
 

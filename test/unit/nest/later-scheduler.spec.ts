@@ -6,7 +6,7 @@ import { Test, type TestingModule } from '@nestjs/testing';
 import { CronJob, CronTime } from 'cron';
 import { AsyncResource } from 'node:async_hooks';
 import { DistributedLockModule, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
-import { currentTick } from '../../../lib/jobs/job.js';
+import { findTickScope } from '../../../lib/jobs/job.js';
 import { SchedulerObserver } from '../../../lib/nest/internals/scheduler.js';
 import { cacheCronSearches } from '../../support/locks/cron-cache.js';
 import { PHRASES } from '../../support/phrases.js';
@@ -317,7 +317,7 @@ describe('A scheduled time that passes while `cron` starts a job', () => {
     class Job {
       @Cron('* * * * *', options)
       async run(): Promise<void> {
-        runs.push(`for ${currentTick.getStore()?.tick.time}`);
+        runs.push(`for ${findTickScope()?.tick.time}`);
       }
     }
     await compile([Job]);
@@ -387,7 +387,7 @@ describe('A scheduler before version 12, in which a method replaces an earlier o
       @decorator
       @WithLock(name)
       async run(): Promise<void> {
-        runs.push(`${name} ${currentTick.getStore() ? 'with' : 'without'} a tick`);
+        runs.push(`${name} ${findTickScope() ? 'with' : 'without'} a tick`);
       }
     }
     return Object.defineProperty(Sync, 'name', { value: name });
@@ -477,7 +477,7 @@ describe('The search for scheduled methods', () => {
       @Interval(4000)
       poll(): void {}
     }
-    const wrapper = (): number => runs.push(`every ${currentTick.getStore()?.tick.schedule.intervalMs} ms`);
+    const wrapper = (): number => runs.push(`every ${findTickScope()?.tick.schedule.intervalMs} ms`);
     Poller.prototype.poll = Object.setPrototypeOf(wrapper, Poller.prototype.poll);
     await compile([Poller]);
     expect(await runsOfFirstMinute()).toEqual(['every 4000 ms']);
@@ -517,7 +517,7 @@ describe('An `@Interval` method', () => {
     ['is the duration of a date library', { valueOf: (): number => 4000 }],
   ])('knows its next time if its period %s', async (_, period) => {
     let nextTime: number | undefined;
-    const run = await startWith(period, () => (nextTime = currentTick.getStore()?.tick.nextTime));
+    const run = await startWith(period, () => (nextTime = findTickScope()?.tick.nextTime));
     await run();
     expect([nextTime, warnings]).toEqual([Date.now() + 4000, []]);
   });

@@ -1,10 +1,10 @@
-import { afterAll, beforeAll, beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { Test, type TestingModule } from '@nestjs/testing';
 import { DistributedLockModule, LockManager } from 'nestjs-fenced-lock';
-import { currentTick } from '../../../../lib/jobs/job.js';
+import { findTickScope } from '../../../../lib/jobs/job.js';
 import { INSTALL_LIMIT_MS } from '../../../../scripts/conda-forge.mjs';
 import { RedisServer } from '../../../support/servers/redis-server.js';
 import { cleanup } from '../../docs/cleanup.js';
@@ -93,15 +93,7 @@ describe.each([
     it('runs a job once for each scheduled time', async () => {
       const { prototype } = ReportJob;
       Cron('* * * * * *')(prototype, 'run', Object.getOwnPropertyDescriptor(prototype, 'run')!);
-      // A locked method takes the tick from its context, so the test notes the time before that.
-      const times = new WeakMap<object, number | undefined>();
-      const run = currentTick.run.bind(currentTick);
-      const spy = jest.spyOn(currentTick, 'run').mockImplementation((context, ...args) => {
-        if (context) times.set(context, context.tick?.time);
-        return run(context, ...args);
-      });
-      afterwards(async () => spy.mockRestore());
-      const scheduledSecond = (): number => times.get(currentTick.getStore()!)!;
+      const scheduledSecond = (): number => findTickScope()!.tick.time!;
       const runs: number[] = [];
       // A key for each second replaces the expiry of the old lock, which would depend on the speed of the machine.
       const tryOldLock = () => tryLock(`${namespace}:${scheduledSecond()}`);

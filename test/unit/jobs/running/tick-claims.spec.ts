@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Cron, Interval } from '@nestjs/schedule';
 import { LockManager, WithLock, type LockDefaults, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
-import { HandlerRun } from '../../../../lib/nest/calls/handling.js';
+import { HandlerUnit } from '../../../../lib/nest/calls/handler-unit.js';
 import { jobClass, pass, setUpApplications, sleep, UTC } from '../../../support/locks/job-application.js';
 
 const world = setUpApplications();
@@ -87,7 +87,7 @@ describe('A lock inside of a cron job without the decorator', () => {
   });
 
   it('goes to each instance if a listener takes it, because nobody would repeat its event', async () => {
-    await startThree((_, callService) => new HandlerRun([]).run(callService));
+    await startThree((_, callService) => new HandlerUnit().run(callService));
     await pass(20_000);
     expect([runs, errors, world.lines]).toEqual([3, [], []]);
   });

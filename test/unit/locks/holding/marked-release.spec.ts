@@ -1,5 +1,7 @@
-import { describe, expect, it } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
 import { LockLostError } from '../../../../lib/common/errors.js';
+import { withSettings } from '../../../../lib/locks/lock.options.js';
+import { Keeper } from '../../../../lib/locks/units/keeper.js';
 import { LockManager } from '../../../../lib/manager/lock-manager.js';
 import type { AcquireResult, LockStore, QueueEntry } from '../../../../lib/stores/lock-store.js';
 import type { MarkedGrant } from '../../../../lib/stores/support/marked-grant.js';
@@ -50,6 +52,17 @@ describe('A release that writes the marks of its work', () => {
     outage.isActive = false;
     await runtime.advance(2000);
     expect([call.outcome, await locks.isDone('a', ONCE.once)]).toEqual([{ value: 'ran' }, true]);
+  });
+
+  it.each([true, false])('also ends a lock that a unit has kept (it succeeds: %s)', async (succeeds) => {
+    const { locks } = start();
+    const separateMarks = jest.spyOn(locks.context.completedWork, 'add');
+    const keptBy = new Keeper();
+    await locks.withLock('a', withSettings(ONCE, { keptBy }), ran);
+    expect([await locks.isLocked('a'), await locks.isDone('a', ONCE.once)]).toEqual([true, false]);
+    await keptBy.end(succeeds);
+    expect([await locks.isLocked('a'), await locks.isDone('a', ONCE.once)]).toEqual([false, succeeds]);
+    expect(separateMarks).not.toHaveBeenCalled();
   });
 
   it('keeps the key for its `minHold` if the store never confirms them', async () => {

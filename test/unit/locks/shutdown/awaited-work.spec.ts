@@ -1,13 +1,14 @@
 import { describe, expect, it } from '@jest/globals';
+import { runInUnit } from '../../../../lib/locks/units/unit.js';
 import { manualLocks, watch } from '../../../support/locks/manual-locks.js';
-import { awaiting, hostWith } from './hosts.js';
+import { surround } from './surroundings.js';
 
 describe('A shutdown with work that the application waits for', () => {
   it.each(['job', 'request'] as const)(
     'ends the lock of an open %s when it closes, but does not free its key',
     async (kind) => {
       const { runtime, memory, locks } = manualLocks();
-      locks.context.shutdown.attach(hostWith(awaiting(kind)));
+      surround(locks.context.shutdown, { awaitedAs: kind });
       const lock = await locks.acquire('export', { ttl: 30 });
       void locks.shutdown(1000);
       await runtime.advance(3000);
@@ -19,7 +20,7 @@ describe('A shutdown with work that the application waits for', () => {
   it('lets an open job keep its lock beyond the timeout, until the last step', async () => {
     const { runtime, memory, locks } = manualLocks();
     const { shutdown } = locks.context;
-    shutdown.attach(hostWith(awaiting('job')));
+    surround(shutdown, { awaitedAs: 'job' });
     const lock = await locks.acquire('export', { ttl: 30 });
     void shutdown.begin(10_000);
     await runtime.advance(20_000);
@@ -35,7 +36,7 @@ describe('A shutdown with work that the application waits for', () => {
   it('spares an open request in the first step, and gives it one more second in the second step', async () => {
     const { runtime, locks } = manualLocks();
     const { shutdown } = locks.context;
-    shutdown.attach(hostWith(awaiting('request')));
+    surround(shutdown, { awaitedAs: 'request' });
     const lock = await locks.acquire('export');
     void shutdown.begin(10_000);
     await runtime.advance(60_000);
@@ -46,19 +47,22 @@ describe('A shutdown with work that the application waits for', () => {
     expect(lock.loss?.reason).toBe('shutdown');
   });
 
-  it('names the requests that have a lock, so that the application can wait for their answers', async () => {
+  it('knows until when a request that has a lock is open, so that the application can wait for its answer', async () => {
     const { locks } = manualLocks();
     const { shutdown } = locks.context;
+    const request = { isOpen: true, awaitedAs: 'request' as const };
     await locks.acquire('outside of a request');
-    const host = hostWith(awaiting('request'));
-    shutdown.attach(host);
-    await locks.acquire('export');
-    expect(shutdown.awaitedWork).toEqual([host.findAwaitedWork()]);
+    const lock = await runInUnit(request, () => locks.acquire('export'));
+    shutdown.finishWithin(7000);
+    await lock.release();
+    expect(shutdown.hasUnfinishedUnits).toBe(true);
+    request.isOpen = false;
+    expect(shutdown.hasUnfinishedUnits).toBe(false);
   });
 
   it('does not spare the work of a request that has ended', async () => {
     const { runtime, locks } = manualLocks();
-    locks.context.shutdown.attach(hostWith(awaiting('request', false)));
+    surround(locks.context.shutdown, { awaitedAs: 'request', isOpen: false });
     const lock = await locks.acquire('export');
     void locks.context.shutdown.begin(10_000);
     await runtime.advance(10_000);
@@ -71,7 +75,8 @@ describe('A shutdown with work that the application waits for', () => {
   ])('waits in the first step for work from the startup only if it is scheduled: $isScheduled', async (each) => {
     const { runtime, locks } = manualLocks();
     const { shutdown } = locks.context;
-    shutdown.attach(hostWith({ isStartingUp: true, isScheduled: () => each.isScheduled }));
+    shutdown.setStartingUp(true);
+    surround(shutdown, { isScheduled: each.isScheduled });
     await locks.acquire('consumer');
     const [begun, drained] = [watch(shutdown.begin(10_000)), watch(shutdown.drain())];
     await runtime.advance(1000);

@@ -1,22 +1,30 @@
 import { expect, it } from '@jest/globals';
 import { LockShutdownError } from '../../../../lib/common/errors.js';
+import { LateRefusals } from '../../../../lib/locks/shutdown/late-refusals.js';
+import { runInUnit } from '../../../../lib/locks/units/unit.js';
 import { manualLocks, watch } from '../../../support/locks/manual-locks.js';
-import { awaiting, hostWith } from './hosts.js';
+
+/** The shutdown of its application never ends, so a delayed refusal never arrives. */
+function withDelayedRefusals() {
+  const world = manualLocks();
+  const lateRefusals = new LateRefusals(world.locks.context.log);
+  lateRefusals.startDelaying([], new Promise(() => undefined));
+  world.locks.context.shutdown.shareRefusals(lateRefusals);
+  return world;
+}
 
 it.each([
-  ['an open request', awaiting('request')],
-  ['a queue job', awaiting('job')],
-  ['a scheduled run', { isScheduled: () => true }],
-])('A shutdown does not delay the refusal of a call from %s, because it may wait for that work', async (_, changes) => {
-  const { locks } = manualLocks();
-  locks.context.shutdown.attach(hostWith({ ...changes, delayRefusal: () => Promise.reject(new Error('delayed')) }));
+  ['an open request', { awaitedAs: 'request' as const }],
+  ['a queue job', { awaitedAs: 'job' as const }],
+  ['a scheduled run', { isScheduled: true }],
+])('A shutdown does not delay the refusal of a call from %s, because it may wait for that work', async (_, traits) => {
+  const { locks } = withDelayedRefusals();
   await locks.shutdown();
-  await expect(locks.acquire('key')).rejects.toThrow(LockShutdownError);
+  await expect(runInUnit({ isOpen: true, ...traits }, () => locks.acquire('key'))).rejects.toThrow(LockShutdownError);
 });
 
 it('A shutdown does not wait for a waiting call whose refusal it delays', async () => {
-  const { locks, memory, runtime } = manualLocks();
-  locks.context.shutdown.attach(hostWith({ delayRefusal: () => new Promise(() => undefined) }));
+  const { locks, memory, runtime } = withDelayedRefusals();
   await memory.acquire('key', 'another instance', 60_000);
   const waiting = watch(locks.acquire('key', { wait: '1m' }));
   await runtime.advance(0);

@@ -1,20 +1,18 @@
-import { describe, expect, it } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
 import { pause } from '../../../../lib/common/promises.js';
 import type { Lock } from '../../../../lib/locks/lock.js';
-import type { ShutdownHost } from '../../../../lib/locks/shutdown/shutdown.js';
-import { AwaitedWork } from '../../../../lib/locks/shutdown/task-group.js';
 import { LockManager } from '../../../../lib/manager/lock-manager.js';
 import { manualLocks, watch } from '../../../support/locks/manual-locks.js';
-import { awaiting, hostWith } from './hosts.js';
+import { surround, type Surroundings } from './surroundings.js';
 
 const TIMEOUT_MS = 10_000;
 /** The timeout has asked the work to stop, but has not ended all locks yet. */
 const INTERRUPTED_AT = 9200;
 const INTERRUPTED = { error: { code: 'LOCK_LOST', reason: 'shutdown' } };
 
-function setUp(host: Partial<ShutdownHost> = {}) {
+function setUp(surroundings: Surroundings = {}) {
   const { runtime, memory, locks, warnings } = manualLocks();
-  locks.context.shutdown.attach(hostWith(host));
+  surround(locks.context.shutdown, surroundings);
   const work = () => pause(runtime, INTERRUPTED_AT);
   const checksLock = (lock: Lock) => work().then(() => lock.assertHeld());
 
@@ -41,11 +39,11 @@ function setUp(host: Partial<ShutdownHost> = {}) {
   return { runtime, memory, locks, warnings, work, checksLock, runAround, stoppedCalls };
 }
 
-describe.each([
+describe.each<[string, Surroundings]>([
   ['that nothing waits for', {}],
-  ['of an open job', awaiting('job')],
-  ['of an open request, with `shutdownTimeout`', { ...awaiting('request'), interruptsRequests: true }],
-])('In a shutdown, work %s', (_, host) => {
+  ['of an open job', { awaitedAs: 'job' }],
+  ['of an open request, with `shutdownTimeout`', { awaitedAs: 'request', interruptsRequests: true }],
+])('In a shutdown, work %s', (_, surroundings) => {
   it.each([
     'checks its lock',
     'has used its signal',
@@ -53,12 +51,12 @@ describe.each([
     'waits for its key',
     'is two locks deeper',
   ] as const)('is not done if it catches the error of a call that %s', async (name) => {
-    const { runAround, stoppedCalls } = setUp(host);
+    const { runAround, stoppedCalls } = setUp(surroundings);
     expect(await runAround(stoppedCalls[name])).toMatchObject({ outcome: INTERRUPTED, isDone: false });
   });
 
   it('is done if its call ends without learning of the timeout', async () => {
-    const { locks, work, runAround } = setUp(host);
+    const { locks, work, runAround } = setUp(surroundings);
     expect(await runAround(() => locks.withLock('tenant', work))).toEqual({
       outcome: { value: undefined },
       isDone: true,
@@ -66,7 +64,7 @@ describe.each([
   });
 
   it('is done if it catches another error of its call', async () => {
-    const { locks, work, runAround } = setUp(host);
+    const { locks, work, runAround } = setUp(surroundings);
     const call = () => locks.withLock('tenant', () => work().then(() => Promise.reject(new Error('declined'))));
     expect(await runAround(call)).toEqual({ outcome: { value: 'caught' }, isDone: true });
   });
@@ -74,7 +72,7 @@ describe.each([
 
 describe('A request that a shutdown spares, and whose waiting call fails', () => {
   it('keeps its lock, and can respond normally', async () => {
-    const { runAround, stoppedCalls } = setUp(awaiting('request'));
+    const { runAround, stoppedCalls } = setUp({ awaitedAs: 'request' });
     expect(await runAround(stoppedCalls['waits for its key'], {})).toMatchObject({ outcome: { value: 'caught' } });
   });
 
@@ -85,13 +83,13 @@ describe('A request that a shutdown spares, and whose waiting call fails', () =>
     ],
     [{}, []],
   ])('warns only if it loses a completion marker: %j', async (options, expected) => {
-    const { warnings, runAround, stoppedCalls } = setUp(awaiting('request'));
+    const { warnings, runAround, stoppedCalls } = setUp({ awaitedAs: 'request' });
     await runAround(stoppedCalls['waits for its key'], options);
     expect(warnings).toEqual(expected);
   });
 
   it('is not marked as done', async () => {
-    const { runAround, stoppedCalls } = setUp(awaiting('request'));
+    const { runAround, stoppedCalls } = setUp({ awaitedAs: 'request' });
     expect(await runAround(stoppedCalls['waits for its key'])).toEqual({ outcome: { value: 'caught' }, isDone: false });
   });
 });
@@ -118,12 +116,12 @@ describe('A stopped call of another manager', () => {
 });
 
 it('A job without a lock of its own can tell that a shutdown has stopped one of its calls', async () => {
-  const job = new AwaitedWork('job', () => true);
-  const { runtime, locks, stoppedCalls } = setUp({ findAwaitedWork: () => job });
+  const callStopped = jest.fn();
+  const { runtime, locks, stoppedCalls } = setUp({ awaitedAs: 'job', callStopped });
   watch(stoppedCalls['checks its lock']());
   void locks.context.shutdown.begin(TIMEOUT_MS);
   await runtime.advance(INTERRUPTED_AT - 100);
-  expect(job.hasStoppedCall).toBe(false);
+  expect(callStopped).not.toHaveBeenCalled();
   await runtime.advance(200);
-  expect(job.hasStoppedCall).toBe(true);
+  expect(callStopped).toHaveBeenCalled();
 });

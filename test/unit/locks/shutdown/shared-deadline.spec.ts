@@ -7,7 +7,7 @@ it('A shutdown gives running work the rest of the time that the application has 
   const { shutdown } = (locks as unknown as { context: LockCallContext }).context;
   await runtime.advance(3_600_000);
   watch(locks.withLock('a', () => new Promise(() => undefined)));
-  shutdown.endWithin(10_000);
+  shutdown.finishWithin(10_000);
   await runtime.advance(6000);
   const closed = watch(locks.shutdown());
   await runtime.advance(3000);

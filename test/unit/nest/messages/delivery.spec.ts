@@ -8,7 +8,7 @@ import {
   LockShutdownError,
   LockUnavailableError,
 } from '../../../../lib/common/errors.js';
-import { currentHandling } from '../../../../lib/locks/acquiring/default-wait.js';
+import { findHandler } from '../../../../lib/locks/units/default-wait.js';
 import { logger } from '../../../../lib/nest/call-logger.js';
 import type { Acknowledgment, Envelope, Settlement } from '../../../../lib/nest/internals/transports/transport.js';
 import { currentDelivery, Delivery, type DeliveryContext } from '../../../../lib/nest/messages/delivery.js';
@@ -163,7 +163,7 @@ describe('A message that finds its key busy', () => {
   ])('waits only if it would be lost otherwise: %s', async (_, envelope, wantsAnswer, args, handlerArgs, waits) => {
     const { delivery } = setUp(envelope, wantsAnswer, 1, args);
     delivery.handlerCalled(handlerArgs);
-    expect(await delivery.run(() => currentHandling()!.waits)).toBe(waits);
+    expect(await delivery.run(() => findHandler()!.waitsByDefault)).toBe(waits);
   });
 
   it('is reported as dropped after its wait, also on an unknown transport', async () => {
@@ -181,7 +181,7 @@ describe('A message that finds its key busy', () => {
     const error = new LockShutdownError('order');
     let earlyReports: number | undefined;
     await handle(() => {
-      currentHandling()!.onAbandoned!(error);
+      findHandler()!.callAbandoned!(error);
       earlyReports = context.droppedEvents.report.mock.calls.length;
       delivery.refused(error, 'Orders.bill');
       throw error;

@@ -2,24 +2,27 @@ import { isPromise } from 'node:util/types';
 import type { LockShutdownError } from '../../common/errors.js';
 import { isInspectable, readValue } from '../../common/passive-reading.js';
 import { findInArguments } from '../../fencing/observed-transactions.js';
-import { runInHandling, type Handling } from '../../locks/acquiring/default-wait.js';
 import type { LockSettings } from '../../locks/lock.options.js';
-import type { ObservedTransaction } from '../../locks/transactions/transaction-watch.js';
+import type { ObservedKeeper } from '../../locks/units/keeper.js';
+import { findUnit, runInUnit, type Unit } from '../../locks/units/unit.js';
 
-type Traits = Partial<Pick<Handling, 'waits' | 'mayBeAwaited' | 'onRefused' | 'onAbandoned'>>;
+type Traits = Pick<Unit, 'waitsByDefault' | 'canBeAwaitedByParent' | 'callRefused' | 'callAbandoned'>;
 
-/** One call of a handler. Unless its traits say otherwise, nobody repeats it, and nobody awaits it. */
-export class HandlerRun implements Handling {
-  #waits: boolean;
-  readonly mayBeAwaited: boolean;
+/**
+ * One call of a listener, a message handler or a queue processor. Unless its traits say otherwise, nobody repeats it,
+ * and nobody awaits it.
+ */
+export class HandlerUnit implements Unit {
+  waitsByDefault: boolean;
+  readonly canBeAwaitedByParent: boolean;
   /** Both are undefined after the end, because code that outlives the handler keeps this object. */
   #traits: Traits | undefined;
   #args: readonly unknown[] | undefined;
 
-  constructor(args: readonly unknown[], traits: Traits = {}) {
+  constructor(args: readonly unknown[] = [], traits: Traits = {}) {
     this.#args = args;
-    this.#waits = traits.waits ?? true;
-    this.mayBeAwaited = traits.mayBeAwaited ?? false;
+    this.waitsByDefault = traits.waitsByDefault ?? true;
+    this.canBeAwaitedByParent = traits.canBeAwaitedByParent ?? false;
     this.#traits = traits;
   }
 
@@ -27,19 +30,11 @@ export class HandlerRun implements Handling {
     return this.#args !== undefined;
   }
 
-  get waits(): boolean {
-    return this.#waits;
-  }
-
-  startWaiting(): void {
-    this.#waits = true;
-  }
-
   /** Calls the handler, and ends when its promise has settled. */
   run<T>(handler: () => T): T {
     let result: T | undefined;
     try {
-      result = runInHandling(this, handler);
+      result = runInUnit(this, handler);
       // A handler on the original promise would hide a rejection that nobody handles.
       return isPromise(result) ? (result.finally(() => this.end()) as T) : result;
     } finally {
@@ -52,19 +47,32 @@ export class HandlerRun implements Handling {
     this.#traits = undefined;
   }
 
-  onRefused(error: unknown, settings: LockSettings): void {
-    this.#traits?.onRefused?.(error, settings);
+  callRefused(error: unknown, settings: LockSettings): void {
+    this.#traits?.callRefused?.(error, settings);
   }
 
-  onAbandoned(error: LockShutdownError): void {
-    this.#traits?.onAbandoned?.(error);
+  callAbandoned(error: LockShutdownError): void {
+    this.#traits?.callAbandoned?.(error);
   }
 
   /** An event often carries the transaction of its sender: `emitAsync('paid', { order, manager })`. */
-  findTransactions(): readonly ObservedTransaction[] {
+  findPassedKeepers(): readonly ObservedKeeper[] {
     const args = this.#args ?? [];
     return findInArguments([...args, ...args.flatMap(fieldsOf)]);
   }
+}
+
+/** Its calls wait for their keys, because most jobs have only one attempt. When Nest closes a worker, it waits for its jobs. */
+class QueueJobUnit extends HandlerUnit {
+  readonly awaitedAs = 'job';
+}
+
+export function runQueueJob<T>(process: () => T): Promise<Awaited<T>> {
+  return new QueueJobUnit().run(() => Promise.try(process));
+}
+
+export function isInQueueJob(): boolean {
+  return findUnit(QueueJobUnit)?.isOpen === true;
 }
 
 function fieldsOf(value: unknown): unknown[] {

@@ -7,7 +7,7 @@ import type { LockSettings } from '../lock.options.js';
 import { ownerOf } from './kept-keys.js';
 
 /**
- * Returns a lock on keys that a transaction keeps. It has its own signal, options and `once`, like any other lock.
+ * Returns a lock on keys that a keeper has. It has its own signal, options and `once`, like any other lock.
  * @param lenders the kept lock of each key
  * @param fencingToken no earlier holder of any of these keys had a higher one
  * @param onRelease called once, at the release
@@ -24,7 +24,11 @@ export function borrowLock(
   const at = now(context.clock);
   const client = new LenderClient(lenders, onRelease);
   const transfer = async (): Promise<never> => {
-    throw new LockOptionsError('transfer of lock', keys[0], 'an open transaction keeps it. Use another lock.');
+    throw new LockOptionsError(
+      'transfer of lock',
+      keys[0],
+      'an open transaction or a route keeps it. Use another lock.',
+    );
   };
   const grant = { keys, owner: owners[0]!, owners, fencingToken, sentAt: at };
   return new HeldLock(grant, settings, { ...context, client, transfer }, at);

@@ -1,13 +1,14 @@
 import { LockBusyError, LockDoneError, LockReentryError } from '../../common/errors.js';
+import { parallelOption } from '../../common/lock-key.js';
 import { pause } from '../../common/promises.js';
 import type { Keys } from '../acquiring/acquirer.js';
 import type { HeldLock } from '../holding/held-lock.js';
-import type { LockScope } from '../holding/lock-scope.js';
 import type { LockSettings } from '../lock.options.js';
 import type { TaskGroup } from '../shutdown/task-group.js';
 import { borrowLock } from './borrowed-lock.js';
+import type { Keepers } from './keepers.js';
 import type { KeptKeys } from './kept-keys.js';
-import type { OpenTransactions } from './open-transactions.js';
+import { currentUnits } from './unit.js';
 
 /** What the call for the lock does itself. */
 export interface KeySource {
@@ -20,34 +21,38 @@ export interface KeySource {
   stop(reason: unknown): void;
 }
 
-const NOW_KEPT = new Error('The transaction of this call has got one of its keys.');
+const NOW_KEPT = new Error('A keeper around this call has got one of its keys.');
 
-/** A call for a lock inside of transactions that its caller has begun. */
-export class TransactionCall {
-  /** The kept locks that the call has borrowed its keys from. */
+/** Gets the lock of a call whose keepers can have its keys already. */
+export class Borrowing {
+  readonly #around: readonly KeptKeys[];
   #lenders: readonly HeldLock[] | undefined;
-  #around: readonly KeptKeys[];
-  #writesBefore = 0;
-  /** The locks that the call has left to open transactions. */
-  #kept: readonly HeldLock[] = [];
 
+  /** @param lent the keys of a unit that only lends them */
   constructor(
-    private readonly transactions: OpenTransactions,
+    private readonly keepers: Keepers,
+    private readonly lent: KeptKeys | undefined,
     around: readonly KeptKeys[],
   ) {
-    this.#around = around;
+    this.#around = lent ? [lent, ...around] : around;
   }
 
-  /** Borrows the keys that the transactions keep, and acquires the others. */
+  /** The kept lock of each key, if the call has borrowed them. */
+  get lenders(): readonly HeldLock[] | undefined {
+    return this.#lenders;
+  }
+
+  /** Borrows the keys that the keepers have, and acquires the others. */
   async acquire(keys: Keys, settings: LockSettings, source: KeySource): Promise<HeldLock> {
-    const { clock } = this.transactions.context.runtime;
+    const { clock } = this.keepers.context.runtime;
     const waitEndsAt = clock.monotonic() + settings.waitMs;
     this.#lenders = undefined;
+    if (this.lent) await endIfTooWeak(this.lent, keys, settings);
     for (let request = settings; ;) {
       const [first, ...others] = keys.filter((key) => !this.#lockOf(key));
       if (first === undefined) return this.#borrow(keys, settings, source, waitEndsAt);
       const isWhole = others.length + 1 === keys.length;
-      // A transaction keeps only exclusive locks, and the borrowed lock has the marker.
+      // Only an exclusive lock can have several keys, and the borrowed lock has the marker.
       const further: LockSettings = { ...request, mode: 'exclusive', once: undefined };
       const lock = await this.#acquireUnlessKept([first, ...others], isWhole ? request : further, source);
       if (lock && isWhole) return lock;
@@ -56,61 +61,27 @@ export class TransactionCall {
     }
   }
 
-  /** @throws LockDoneError if an earlier call of a transaction has done the work, and waits for the commit */
+  /** @throws LockDoneError if an earlier call has done the work, whose marker waits for its keeper */
   refuseDone(keys: Keys, settings: LockSettings): void {
     if (this.#around.some((kept) => kept.hasDone(keys, settings))) throw new LockDoneError(keys[0], settings.once!);
   }
 
-  workStarted(scope: LockScope): void {
-    // A transaction that has ended while the call waited has none of its work.
-    this.#around = this.#around.filter(({ watch }) => watch.isOpen);
-    this.#writesBefore = this.#writes;
-    scope.hasCommitted = false;
-  }
-
-  /** Passes the lock to the transactions that have its work. Returns the one that decides about the marker. */
-  keep(scope: LockScope, settings: LockSettings): KeptKeys | undefined {
-    const { lock, claim } = scope;
-    // A claim makes the next holder wait for the commit. But nothing takes a completion marker back.
-    if (settings.mode === 'shared' || lock.hasEnded || (claim && settings.once === undefined)) return undefined;
-    if (claim === 'own') return undefined;
-    const around = claim?.watch?.isOpen ? [this.transactions.keptBy(claim.watch)] : this.#around;
-    if (around.some(({ watch }) => watch.isOpen)) this.#kept = [...new Set(this.#lenders ?? [lock])];
-    for (const held of this.#kept) {
-      this.transactions.keptLocks.add(held);
-      for (const kept of around) kept.keep(held);
-    }
-    if (claim) return around.find(({ watch }) => watch === claim.watch);
-    const isSavedElsewhere = scope.hasCommitted && this.#writes === this.#writesBefore;
-    // Work that its caller doesn't await can end after the commit.
-    return isSavedElsewhere || around[0]?.watch.hasCommitted ? undefined : around[0];
-  }
-
-  /** A release shows whether the store still had the lock. Without one, a renewal must show that before the commit. */
-  async confirmKept(): Promise<void> {
-    await Promise.all(this.#kept.filter((lock) => !lock.hasEnded).map((lock) => lock.requestRenewal()));
-  }
-
-  get #writes(): number {
-    return this.#around.reduce((sum, { watch }) => sum + watch.writes, 0);
-  }
-
   #msUntil(monotonicTime: number): number {
-    return Math.max(0, Math.ceil(monotonicTime - this.transactions.context.runtime.clock.monotonic()));
+    return Math.max(0, Math.ceil(monotonicTime - this.keepers.context.runtime.clock.monotonic()));
   }
 
   #keeperOf(key: string): KeptKeys | undefined {
-    return this.#around.find((kept) => kept.watch.isOpen && kept.lockOf(key));
+    return this.#around.find((kept) => kept.lockOf(key));
   }
 
   #lockOf(key: string): HeldLock | undefined {
     return this.#keeperOf(key)?.lockOf(key);
   }
 
-  /** Resolves with undefined if another call of the transactions has got one of the keys meanwhile. */
+  /** Resolves with undefined if a keeper has got one of the keys meanwhile. */
   async #acquireUnlessKept(keys: Keys, settings: LockSettings, source: KeySource): Promise<HeldLock | undefined> {
     const isKept = (): boolean => keys.some((key) => this.#lockOf(key));
-    const stops = this.#around.map((kept) => kept.onKept(() => isKept() && source.stop(NOW_KEPT)));
+    const stops = this.#around.map((kept) => kept.onLent(() => isKept() && source.stop(NOW_KEPT)));
     try {
       return await source.acquire(keys, settings);
     } catch (error) {
@@ -122,24 +93,24 @@ export class TransactionCall {
   }
 
   async #keepFurther(lock: HeldLock, outer: TaskGroup | undefined): Promise<void> {
-    const { keptLocks, context } = this.transactions;
+    const { context } = this.keepers;
     // The lock outlasts this call, so a shutdown needs a task of its own to end it.
     const task = { lock, indexInSet: 0 };
-    const group = context.shutdown.add(task, outer, false);
+    const group = context.shutdown.add(task, currentUnits(), outer);
     lock.deliverTo({ lockSettled: () => group.remove(task), lockStopped: () => undefined });
     lock.enterScope();
     context.reporter.granted(lock, 0);
-    keptLocks.add(lock);
-    for (const kept of this.#around) kept.keep(lock);
+    for (const kept of this.#around) kept.keep(lock, group);
     const { loss } = lock;
     await lock.release();
     if (loss) throw loss;
   }
 
   async #borrow(keys: Keys, settings: LockSettings, source: KeySource, waitEndsAt: number): Promise<HeldLock> {
-    const { turns } = this.#keeperOf(keys[0])!;
+    const kept = this.#keeperOf(keys[0])!;
+    const { turns } = kept;
     const lenders = keys.map((key) => this.#lockOf(key)!);
-    // The call needs its keys also if the transaction ends first.
+    // The call needs its keys also if the keeper ends first.
     const releases = [...new Set(lenders)].map((lender) => lender.addHolder());
     const turn = {};
     const giveBack = (): Promise<unknown> => {
@@ -151,10 +122,11 @@ export class TransactionCall {
     const borrow = async (): Promise<HeldLock> => {
       const maxWaitMs = settings.hasOwnWait ? this.#msUntil(waitEndsAt) : undefined;
       await turns.take(turn, keys, { ...settings, signal }, { maxWaitMs });
-      await this.#awaitMinHold(keys, lenders, waitEndsAt, signal);
-      const token = await this.transactions.tokens.combine(keys, lenders);
+      // A unit that only lends belongs to the call that has set the `minHold`.
+      if (kept !== this.lent) await this.#awaitMinHold(keys, lenders, waitEndsAt, signal);
+      const token = await this.keepers.tokens.combine(keys, lenders);
       this.#lenders = lenders;
-      return borrowLock(keys, settings, lenders, token, this.transactions.context.borrowing, giveBack);
+      return borrowLock(keys, settings, lenders, token, this.keepers.context.borrowing, giveBack);
     };
     try {
       return await source.wait(borrow(), (reason) => stopped.abort(reason));
@@ -165,14 +137,14 @@ export class TransactionCall {
     }
   }
 
-  /** `minHold` limits how often work runs, so it also applies to the calls of one transaction. */
+  /** `minHold` limits how often work runs, so it also applies to the calls inside of one keeper. */
   async #awaitMinHold(
     keys: Keys,
     lenders: readonly HeldLock[],
     waitEndsAt: number,
     signal: AbortSignal,
   ): Promise<void> {
-    const { runtime } = this.transactions.context;
+    const { runtime } = this.keepers.context;
     const times = lenders.map(({ keepForMs }) => Math.ceil(keepForMs));
     const leftMs = Math.max(...times);
     if (leftMs === 0) return;
@@ -181,4 +153,10 @@ export class TransactionCall {
     await pause(runtime, leftMs, signal);
     signal.throwIfAborted();
   }
+}
+
+/** A lock with parallel holders is only enough for a call that allows the same ones. Any other would wait for its own unit. */
+async function endIfTooWeak(lent: KeptKeys, keys: Keys, settings: LockSettings): Promise<void> {
+  const options = keys.flatMap((key) => parallelOption(lent.lockOf(key) ?? {}) ?? []);
+  if (options.some((option) => option !== parallelOption(settings))) await lent.keeper.end(true);
 }

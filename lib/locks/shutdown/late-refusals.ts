@@ -1,10 +1,6 @@
 import { pause, waitAtMost } from '../../common/promises.js';
 import { systemRuntime } from '../../common/runtime.js';
-import { describeLocks } from '../../locks/lock-warnings.js';
-import type { Shutdown } from '../../locks/shutdown/shutdown.js';
-import { createLogger } from '../logger.js';
-
-const logger = createLogger('DistributedLockModule');
+import { describeLocks, type LockLog } from '../lock-warnings.js';
 
 /** Nest ends the process at once. Another handler of the signal may need a moment to do that, as after a flush. */
 const EXIT_DELAY_MS = 1000;
@@ -18,7 +14,7 @@ const PROCESS_LIVES_ON =
 
 /** The last step of a shutdown that a signal has started. */
 interface LastStep {
-  readonly shutdowns: readonly Shutdown[];
+  readonly shutdowns: readonly { readonly hasUnknownHolder: boolean }[];
   /** Resolves when all lock managers of the application have shut down. */
   readonly closed: Promise<unknown>;
 }
@@ -37,11 +33,14 @@ export class LateRefusals {
   #lastStep: LastStep | undefined;
   #due: Promise<void> | undefined;
 
+  constructor(private readonly log: Required<LockLog>) {}
+
+  /** For a call whose wait the shutdown has ended, if no request, job or outer lock reports that. */
   waitEnded(key: string): void {
     this.#keysOfEndedWaits.add(key);
   }
 
-  startDelaying(shutdowns: readonly Shutdown[], closed: Promise<unknown>): void {
+  startDelaying(shutdowns: LastStep['shutdowns'], closed: Promise<unknown>): void {
     this.#lastStep ??= { shutdowns, closed };
   }
 
@@ -55,7 +54,7 @@ export class LateRefusals {
     const keys = new Set([...this.#keysOfEndedWaits, ...(this.#keys ?? [])]);
     this.#keysOfEndedWaits.clear();
     this.#keys?.clear();
-    if (keys.size > 0) logger.log(describeLateCalls([...keys]));
+    if (keys.size > 0) this.log.info(describeLateCalls([...keys]));
   }
 
   async #delay(key: string, { shutdowns, closed }: LastStep): Promise<void> {
@@ -71,7 +70,7 @@ export class LateRefusals {
     this.logCalls();
     this.#keys = undefined;
     await pause(systemRuntime, EXIT_DELAY_MS);
-    logger.warn(PROCESS_LIVES_ON);
+    this.log.warn(PROCESS_LIVES_ON);
   }
 }
 

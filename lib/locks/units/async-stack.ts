@@ -1,14 +1,25 @@
-import { nextTick } from './runtime.js';
+import { nextTick } from '../../common/runtime.js';
+import { scopesOf, type LockScope } from './lock-scope.js';
 
 const MOST_FRAMES = 400;
 const COMBINATOR = 'combinator';
 
+/** The method of `LockCall` that awaits the work of each scope. No application would choose this name. */
+const SCOPE_RUNNER = 'runInLockScope';
+
 /** With `alone`, a call doesn't count if it awaits further promises too, as through `Promise.all`. */
-export type Awaiting = 'anyhow' | 'alone';
+type Awaiting = 'anyhow' | 'alone';
+
+/** Returns whether the work of an outer scope is known to await the calling code. False proves nothing. */
+export async function isAwaitedBy(outer: LockScope, how?: Awaiting): Promise<boolean> {
+  const awaitingCalls = await countAwaitingCalls(SCOPE_RUNNER, how);
+  const depth = scopesOf().indexOf(outer) + 1;
+  return depth > 0 && awaitingCalls >= depth;
+}
 
 /**
- * Counts the calls of an async function that are known to await the calling code. The async context can't tell, because
- * an event handler inherits it too. An async stack trace can: it lists the functions that await a call. It ends at
+ * Counts the calls of an async function that are known to await the calling code. Units can't tell, because work
+ * can start a call without awaiting it. An async stack trace can: it lists the functions that await a call. It ends at
  * callbacks and Observables, so 0 proves nothing.
  */
 export async function countAwaitingCalls(functionName: string, how: Awaiting = 'anyhow'): Promise<number> {

@@ -11,10 +11,11 @@ import {
 } from 'nestjs-fenced-lock';
 import { withLocks } from 'nestjs-fenced-lock/testing';
 import type { HeldLock } from '../../../../lib/locks/holding/held-lock.js';
-import { findScope } from '../../../../lib/locks/holding/lock-scope.js';
+import { findScope } from '../../../../lib/locks/units/lock-scope.js';
 import type { LockSettings } from '../../../../lib/locks/lock.options.js';
-import { KeptKeys, type KeepingContext } from '../../../../lib/locks/transactions/kept-keys.js';
-import { TransactionWatch } from '../../../../lib/locks/transactions/transaction-watch.js';
+import { TaskGroup } from '../../../../lib/locks/shutdown/task-group.js';
+import { PendingMarker } from '../../../../lib/locks/units/kept-keys.js';
+import { TransactionWatch } from '../../../../lib/fencing/transactions/transaction-watch.js';
 import { FakeTransaction } from '../../../integration/nest/fake-transaction.js';
 import { manualLocks, steal, watch } from '../../../support/locks/manual-locks.js';
 
@@ -77,9 +78,10 @@ describe('Work with `once` in a transaction', () => {
 
   it('is found under any of its names, and by its first key if the others do not count', async () => {
     const { locks } = start();
-    const kept = locks.context.transactions.keptBy(new TransactionWatch());
+    const kept = locks.context.keepers.keptBy(new TransactionWatch());
     const named = (settings: Partial<LockSettings>): LockSettings => ({ ...locks.context.defaults, ...settings });
-    kept.markAfterCommit((await locks.acquire(['a', 'b'])) as HeldLock, named({ once: 'pay' }));
+    const lock = (await locks.acquire(['a', 'b'])) as HeldLock;
+    kept.addMarker(new PendingMarker(lock, named({ once: 'pay' }), undefined, [kept.keeper]));
     expect(kept.hasDone(['a', 'b'], named({ once: 'renamed', aliases: ['pay'] }))).toBe(true);
     expect(kept.hasDone(['a'], named({ once: 'pay', usesFirstKeyOnly: true }))).toBe(true);
   });
@@ -99,7 +101,7 @@ describe('Work with `once` in a transaction', () => {
     await call([tx], 'a', once('pay'), async () => {
       await tx.query(sql);
       // The hooks of a database library report a commit in this way.
-      findScope(() => true)!.hasCommitted = true;
+      findScope()!.savedByItself();
     });
     await tx.rollBack();
     expect(await locks.isDone('a', 'pay')).toBe(isDone);
@@ -109,7 +111,7 @@ describe('Work with `once` in a transaction', () => {
     const { call, locks, tx } = start();
     for (const [key, around] of Object.entries({ a: [], b: [tx] })) {
       const claimed = new TransactionWatch();
-      await call(around, key, once('pay'), () => (findScope(() => true)!.claim = { watch: claimed }));
+      await call(around, key, once('pay'), () => findScope()!.claimed({ keeper: claimed }));
       await claimed.end(commits);
       expect(await locks.isDone(key, 'pay')).toBe(commits);
     }
@@ -119,7 +121,7 @@ describe('Work with `once` in a transaction', () => {
     const { call, locks, tx } = start();
     await call([tx], 'a', once('pay'), async () => {
       const claimed = new TransactionWatch();
-      findScope(() => true)!.claim = { watch: claimed };
+      findScope()!.claimed({ keeper: claimed });
       await claimed.end(true);
     });
     await tx.rollBack();
@@ -221,7 +223,9 @@ describe('The end of a transaction', () => {
   it('is settled only when its keys are free', async () => {
     const { locks, runtime, store } = start();
     const transaction = new TransactionWatch();
-    await locks.withLock('a', (lock) => locks.context.transactions.keptBy(transaction).keep(lock as HeldLock));
+    await locks.withLock('a', (lock) =>
+      locks.context.keepers.keptBy(transaction).keep(lock as HeldLock, new TaskGroup()),
+    );
     store.fail('release', 'hang');
     void transaction.end(true);
     const settled = watch(Promise.resolve(transaction.settled));
@@ -235,7 +239,7 @@ describe('The end of a transaction', () => {
   it('is not awaited if its library throws when it is asked for the state', async () => {
     const { locks } = start();
     const broken = { state: () => JSON.parse('no state'), watch: () => new TransactionWatch() };
-    locks.context.transactions.searchWith(() => [broken]);
+    locks.context.keepers.searchWith(() => [broken]);
     expect([await locks.withLock('a', ran), await locks.isLocked('a')]).toEqual(['ran', false]);
   });
 
@@ -250,10 +254,11 @@ describe('The end of a transaction', () => {
   });
 
   it('leaves none of its keys in memory', async () => {
-    const { locks, runtime } = start();
-    const [transaction, releasing] = [new TransactionWatch(), new Map()];
-    const kept = new KeptKeys(transaction, { runtime, releasing } as unknown as KeepingContext);
-    await locks.withLock('a', (lock) => kept.keep(lock as HeldLock));
+    const { locks } = start();
+    const { releasing } = locks.context.keepers.context;
+    const transaction = new TransactionWatch();
+    const kept = locks.context.keepers.keptBy(transaction);
+    await locks.withLock('a', (lock) => kept.keep(lock as HeldLock, new TaskGroup()));
     const ended = transaction.end(true);
     expect([...releasing.keys()]).toEqual(['a']);
     await ended;

@@ -5,11 +5,14 @@ import { createServer, get, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
-import { findOpenRequest, runsForRequest, watchRequests } from '../../../../lib/nest/http/open-requests.js';
+import { currentUnits } from '../../../../lib/locks/units/unit.js';
+import { runsForRequest, watchRequests } from '../../../../lib/nest/http/request-unit.js';
 import { eventually } from '../../../support/eventually.js';
 
 setFlagsFromString('--expose-gc');
 const collectGarbage = runInNewContext('gc') as () => void;
+
+const findOpenRequest = () => currentUnits().find(({ awaitedAs, isOpen }) => awaitedAs === 'request' && isOpen);
 
 describe('Open requests', () => {
   let server: Server;
@@ -41,7 +44,7 @@ describe('Open requests', () => {
     expect([early, late].map(hasContext)).toEqual([true, true]);
     const found = [early, late].map(({ context }) => context.runInAsyncScope(findOpenRequest));
     await early.end();
-    expect(found.map((request) => request?.isOpen())).toEqual([false, true]);
+    expect(found.map((request) => request?.isOpen)).toEqual([false, true]);
     expect(early.context.runInAsyncScope(findOpenRequest)).toBeUndefined();
     await late.end();
   });

@@ -4,8 +4,7 @@ import { adviseOnStalledTurn, TURNS_IN_A_CIRCLE } from '../../common/lock-advice
 import { startPause, type Runtime } from '../../common/runtime.js';
 import type { Lock } from '../lock.js';
 import type { LockSettings } from '../lock.options.js';
-import { handlesInContext } from './acquired-handles.js';
-import { currentLink, scopesOf, type LockScope } from './lock-scope.js';
+import { currentUnits } from './unit.js';
 
 /** What a call asks for. The lock can have more keys. */
 interface Request {
@@ -38,11 +37,6 @@ export function turnsOf(lock: Lock, runtime: Runtime): ReentryTurns {
   return turnsByLock.getOrInsertComputed(lock, () => new ReentryTurns(runtime));
 }
 
-/** For re-entered work that has ended, but keeps its handle. Has no effect on other work. */
-export function endTurn({ lock, handle }: LockScope): void {
-  turnsByLock.get(lock)?.end(handle);
-}
-
 /** Lets the calls that share one lock exclude each other, as their own locks would. */
 export class ReentryTurns {
   readonly #running = new Map<object, Turn>();
@@ -61,7 +55,7 @@ export class ReentryTurns {
    */
   async take(handle: object, keys: readonly string[], settings: LockSettings, options: TurnOptions): Promise<void> {
     const { insideOf = [], maxWaitMs } = options;
-    const around = [...scopesOf(currentLink()).map((scope) => scope.handle), ...handlesInContext(), ...insideOf];
+    const around = [...currentUnits().flatMap((unit) => unit.handle ?? []), ...insideOf];
     const outer = around.flatMap((each) => (this.#delivered.has(each) && this.#running.get(each)) || []);
     const turn: Turn = { id: ++this.#lastId, handle, keys, isShared: settings.mode === 'shared', outer };
     const [blocker] = this.#findBlockers(turn);

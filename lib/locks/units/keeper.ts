@@ -1,0 +1,97 @@
+/** Work that has ended inside of a keeper, and whose completion marker waits for the outcome of that keeper. */
+export interface KeptWork {
+  readonly isUndone: boolean;
+}
+
+/** A keeper of another package, such as a transaction. Watching it has a cost, so only a call for a lock does that. */
+export interface ObservedKeeper<Watch extends Keeper = Keeper> {
+  /** `unknown` if its package doesn't say it, or uses the same object for later keepers. */
+  state(): 'open' | 'ended' | 'unknown';
+  /** Returns the same keeper for all objects that lead to it. Missing if nothing shows its end. */
+  readonly watch?: (() => Promise<Watch | undefined> | Watch | undefined) | undefined;
+  /** Set if an exclusive lock must last until its end, although it has no `watch`. Returns the error for such a call. */
+  readonly refuse?: (key: string) => Error;
+}
+
+/** The outcome of a unit that keeps keys beyond their methods, because it can still save or undo their work. */
+export class Keeper {
+  /**
+   * Whether it is certain to end, waits for the release then, and fails if a lock was lost. Any other keeper may never
+   * end, and must learn of a loss before it saves the work.
+   */
+  readonly awaitsRelease: boolean = false;
+  #state: 'open' | 'succeeded' | 'failed' = 'open';
+  readonly #work: { isUndone: boolean }[] = [];
+  readonly #listeners: (() => unknown)[] = [];
+  #settled: Promise<unknown> | undefined;
+  #writes = 0;
+
+  get isOpen(): boolean {
+    return this.#state === 'open';
+  }
+
+  get hasSucceeded(): boolean {
+    return this.#state === 'succeeded';
+  }
+
+  /** The number of changes that it would undo. It stays 0 if nothing shows them. */
+  get writes(): number {
+    return this.#writes;
+  }
+
+  /** How many pieces of work wait for its success to save their markers. */
+  get workCount(): number {
+    return this.#work.length;
+  }
+
+  /** Resolves when the listeners have reacted to the end. Undefined before the end. */
+  get settled(): Promise<unknown> | undefined {
+    return this.#settled;
+  }
+
+  /** The keeper must be open. */
+  onEnd(listener: () => unknown): void {
+    this.#listeners.push(listener);
+  }
+
+  written(): void {
+    this.#writes++;
+  }
+
+  workEnded(): KeptWork {
+    const work = { isUndone: this.#state === 'failed' };
+    this.#work.push(work);
+    return work;
+  }
+
+  /** Only the first call counts. Resolves when the markers are saved and the keys are free. Never rejects. */
+  end(hasSucceeded: boolean): Promise<unknown> {
+    if (!this.isOpen) return Promise.resolve(this.#settled);
+    this.#state = hasSucceeded ? 'succeeded' : 'failed';
+    if (!hasSucceeded) this.undoWorkAfter(0);
+    return (this.#settled = Promise.allSettled(this.#listeners.splice(0).map(async (listener) => listener())));
+  }
+
+  /** @param count an earlier value of `workCount` */
+  protected undoWorkAfter(count: number): void {
+    for (const work of this.#work.splice(count)) work.isUndone = true;
+  }
+}
+
+/** An error of another package must not fail a call, or end the process in a timer. */
+export function isOpen(keeper: ObservedKeeper): boolean {
+  try {
+    return keeper.state() !== 'ended';
+  } catch {
+    return false;
+  }
+}
+
+/** Resolves with undefined if the keeper has ended, or doesn't show its end. */
+export async function watchOf<Watch extends Keeper>(keeper: ObservedKeeper<Watch>): Promise<Watch | undefined> {
+  try {
+    return await keeper.watch?.();
+  } catch {
+    return undefined;
+  }
+}

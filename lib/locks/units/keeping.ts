@@ -1,0 +1,81 @@
+import type { HeldLock } from '../holding/held-lock.js';
+import type { Completion } from '../holding/marked-release.js';
+import type { LockSettings } from '../lock.options.js';
+import type { Keeper } from './keeper.js';
+import type { Keepers } from './keepers.js';
+import { PendingMarker, type KeptKeys } from './kept-keys.js';
+import type { LockScope } from './lock-scope.js';
+
+/** Passes the lock and the completion marker of one call to its keepers, when its work has ended. */
+export class Keeping {
+  readonly #around: readonly KeptKeys[];
+  readonly #writesBefore: number;
+  /** The keepers whose outcome decides about the marker. */
+  readonly #deciders: Keeper[] = [];
+  /** The locks that are left to keepers which would not notice their loss. */
+  #unconfirmed: readonly HeldLock[] = [];
+
+  /** Call this when the work begins. A keeper that has ended while the call waited has none of that work. */
+  constructor(
+    private readonly keepers: Keepers,
+    private readonly scope: LockScope,
+    private readonly settings: LockSettings,
+    around: readonly KeptKeys[],
+  ) {
+    this.#around = around.filter(({ keeper }) => keeper.isOpen);
+    this.#writesBefore = this.#writes;
+    if (around.length > 0) scope.startedInKeeper();
+  }
+
+  /**
+   * Also for work that has thrown, because its caller may catch the error, and save what it has written.
+   * @param lenders the locks from which the call has borrowed its keys
+   */
+  workEnded(lenders: readonly HeldLock[] | undefined): void {
+    const { handle, lock, group } = this.scope;
+    const { keptBy } = this.settings;
+    if (lock.hasEnded) return;
+    if (handle === lock) this.#passToKeepersAround([...new Set(lenders ?? [lock])]);
+    if (keptBy && !keptBy.hasSucceeded) this.#deciders.push(keptBy);
+    if (!keptBy?.isOpen) return;
+    this.keepers.keptBy(keptBy).keep(lock, group);
+    if (keptBy.awaitsRelease) this.#unconfirmed = [];
+  }
+
+  /** Returns false if no keeper decides about the marker, so that the call must save it itself. */
+  passMarker(completion: Completion | undefined): boolean {
+    if (this.#deciders.length === 0) return false;
+    const marker = new PendingMarker(this.scope.lock, this.settings, completion, this.#deciders);
+    for (const keeper of this.#deciders) if (keeper.isOpen) this.keepers.keptBy(keeper).addMarker(marker);
+    return true;
+  }
+
+  /** A release shows whether the store still had the lock. Without one, a renewal must show that before the work is saved. */
+  async confirmKept(): Promise<void> {
+    await Promise.all(this.#unconfirmed.filter((lock) => !lock.hasEnded).map((lock) => lock.requestRenewal()));
+  }
+
+  #passToKeepersAround(locks: readonly HeldLock[]): void {
+    const { scope, settings } = this;
+    const { claim } = scope;
+    // A claim makes the next holder wait for the end of its keeper. But nothing takes a completion marker back.
+    if (settings.mode === 'shared' || claim === 'own' || (claim && settings.once === undefined)) return;
+    const around = claim?.keeper?.isOpen ? [this.keepers.keptBy(claim.keeper)] : this.#around;
+    for (const kept of around) for (const lock of locks) kept.keep(lock, scope.group);
+    if (around.some(({ keeper }) => keeper.isOpen)) this.#unconfirmed = locks;
+    const decider = claim ? around.find(({ keeper }) => keeper === claim.keeper)?.keeper : this.#findSaver();
+    if (decider) this.#deciders.push(decider);
+  }
+
+  /** Returns the keeper that will save or undo work without a claim. */
+  #findSaver(): Keeper | undefined {
+    const innermost = this.#around[0]?.keeper;
+    const isSavedElsewhere = !this.scope.isUnsaved && this.#writes === this.#writesBefore;
+    // Work that its caller doesn't await can end after the success of the keeper.
+    return isSavedElsewhere || innermost?.hasSucceeded ? undefined : innermost;
+  }
+
+  get #writes(): number {
+    return this.#around.reduce((sum, { keeper }) => sum + keeper.writes, 0);
+  }
+}

@@ -1,0 +1,167 @@
+import { semaphoreOf } from '../../common/lock-key.js';
+import type { Runtime } from '../../common/runtime.js';
+import type { CompletedWork } from '../completed-work.js';
+import type { HeldLock, HolderRelease } from '../holding/held-lock.js';
+import type { Completion } from '../holding/marked-release.js';
+import type { LockWarnings } from '../lock-warnings.js';
+import type { LockSettings } from '../lock.options.js';
+import type { TaskGroup } from '../shutdown/task-group.js';
+import type { Keeper, KeptWork } from './keeper.js';
+import { ReentryTurns } from './reentry-turns.js';
+
+/** The completion marker of work that has ended. The last of its keepers saves it, unless one of them has undone the work. */
+export class PendingMarker {
+  readonly #work: readonly KeptWork[];
+
+  /**
+   * @param lock the lock of the work, whose keys are kept
+   * @param completion set if the release of that lock can save the marker
+   */
+  constructor(
+    readonly lock: HeldLock,
+    readonly settings: LockSettings,
+    readonly completion: Completion | undefined,
+    private readonly keepers: readonly Keeper[],
+  ) {
+    this.#work = keepers.map((keeper) => keeper.workEnded());
+  }
+
+  get isUndone(): boolean {
+    return this.#work.some(({ isUndone }) => isUndone);
+  }
+
+  get isDue(): boolean {
+    return !this.isUndone && !this.keepers.some(({ isOpen }) => isOpen);
+  }
+}
+
+export interface KeepingContext {
+  readonly runtime: Runtime;
+  readonly completedWork: CompletedWork;
+  readonly warnings: LockWarnings;
+  /** The locks that have lasted beyond their work. */
+  readonly keptLocks: WeakSet<HeldLock>;
+  /** The keys whose keeper has ended, until they are free. */
+  readonly releasing: Map<string, Promise<unknown>>;
+}
+
+/** The keys of one manager that one keeper has, and the markers that wait for its success. */
+export class KeptKeys {
+  /** For the calls that borrow these keys. */
+  readonly turns: ReentryTurns;
+  /** By the key that a call asks for, which for a slot is that of its semaphore. */
+  readonly #locks = new Map<string, HeldLock>();
+  readonly #releases = new Map<HeldLock, HolderRelease>();
+  readonly #markers: PendingMarker[] = [];
+  /** By the first key and each name of their work, because an import can have thousands. */
+  readonly #markersByName = new Map<string, PendingMarker[]>();
+  readonly #waiters = new Set<() => void>();
+  #group: TaskGroup | undefined;
+
+  constructor(
+    readonly keeper: Keeper,
+    private readonly context: KeepingContext,
+  ) {
+    this.turns = new ReentryTurns(context.runtime);
+    keeper.onEnd(() => this.#end());
+  }
+
+  /** The group of the call whose lock came last. */
+  get group(): TaskGroup | undefined {
+    return this.#group;
+  }
+
+  lockOf(key: string): HeldLock | undefined {
+    const lock = this.#locks.get(key);
+    return this.keeper.isOpen && lock && !lock.loss && !lock.isReleased ? lock : undefined;
+  }
+
+  /** Lets calls borrow the keys of a lock, without delaying its release. */
+  lend(lock: HeldLock, group: TaskGroup): void {
+    this.#group = group;
+    for (const key of lock.keys) this.#locks.set(lock.slots === undefined ? key : semaphoreOf(key), lock);
+    for (const notify of [...this.#waiters]) notify();
+  }
+
+  /** The lock lasts until the end of the keeper, unless `maxHold`, a shutdown or a fault ends it before. */
+  keep(lock: HeldLock, group: TaskGroup): void {
+    if (!this.keeper.isOpen || this.#releases.has(lock) || lock.hasEnded) return;
+    this.context.keptLocks.add(lock);
+    this.#releases.set(lock, lock.addHolder());
+    // A shutdown waits for the release, also of a lost lock.
+    if (!this.keeper.awaitsRelease) lock.watchLoss(() => void Promise.resolve().then(() => this.#release(lock)));
+    this.lend(lock, group);
+  }
+
+  /** Calls `listener` when further keys can be borrowed. Returns a function that removes it. */
+  onLent(listener: () => void): () => void {
+    this.#waiters.add(listener);
+    return () => void this.#waiters.delete(listener);
+  }
+
+  addMarker(marker: PendingMarker): void {
+    this.#markers.push(marker);
+    for (const name of namesOf(marker.lock.key, marker.settings))
+      this.#markersByName.getOrInsert(name, []).push(marker);
+  }
+
+  /** Whether the keeper has this work already, although the store has no marker yet. */
+  hasDone(keys: readonly string[], settings: LockSettings): boolean {
+    const isSame = ({ lock, isUndone }: PendingMarker): boolean =>
+      !isUndone && (settings.usesFirstKeyOnly === true || JSON.stringify(lock.keys) === JSON.stringify(keys));
+    return namesOf(keys[0]!, settings).some((name) => this.#markersByName.get(name)?.some(isSame));
+  }
+
+  async #end(): Promise<void> {
+    const { releasing } = this.context;
+    const keys = this.keeper.awaitsRelease ? [] : [...this.#locks.keys()];
+    const released = this.#saveAndRelease(this.#markers.filter(({ isDue }) => isDue));
+    for (const key of keys) releasing.set(key, released);
+    await released;
+    for (const key of keys) if (releasing.get(key) === released) releasing.delete(key);
+  }
+
+  async #saveAndRelease(markers: readonly PendingMarker[]): Promise<void> {
+    const only = markers.length === 1 ? markers[0] : undefined;
+    if (only?.completion && only.lock.endsWithNextRelease) await this.#release(only.lock, only.completion);
+    else await Promise.all(markers.map((marker) => this.#save(marker)));
+    await Promise.all([...this.#releases.keys()].map((lock) => this.#release(lock)));
+  }
+
+  async #save({ lock, settings }: PendingMarker): Promise<void> {
+    const { completedWork, warnings } = this.context;
+    const holder = this.#locks.get(lock.key) ?? lock;
+    const { keys, key, ttlMs, mode } = lock;
+    const stored = {
+      keys,
+      key,
+      ttlMs,
+      mode,
+      owner: ownerOf(holder, key),
+      owners: undefined,
+      get hasEnded(): boolean {
+        return holder.hasEnded;
+      },
+    };
+    try {
+      if (!(await completedWork.add(stored, settings.once!, settings))) holder.abort('taken');
+      if (holder.loss) throw holder.loss;
+    } catch (error) {
+      warnings.notMarked(lock, error);
+    }
+  }
+
+  async #release(lock: HeldLock, completion?: Completion): Promise<void> {
+    const release = this.#releases.get(lock);
+    this.#releases.delete(lock);
+    await release?.(completion);
+  }
+}
+
+export function ownerOf({ keys, owner, owners }: HeldLock, key: string): string {
+  return owners?.[keys.indexOf(key)] ?? owner;
+}
+
+function namesOf(key: string, { once, aliases = [] }: LockSettings): string[] {
+  return [once, ...aliases].map((name) => JSON.stringify([key, name]));
+}

@@ -1,0 +1,144 @@
+import type { HeldLock } from '../holding/held-lock.js';
+import { isReleased } from '../holding/reentrancy.js';
+import type { Lock } from '../lock.js';
+import type { TaskGroup } from '../shutdown/task-group.js';
+import type { Keeper } from './keeper.js';
+import { currentUnits, type Unit, type Units } from './unit.js';
+
+/**
+ * Where work has last guarded its writes with its fencing token. `own` is a keeper that ends before the work does. Any
+ * other one is known only for work with `once`.
+ */
+export type Claim = 'own' | { readonly keeper?: Keeper | undefined };
+
+/** Work under a lock, as the code that it calls or starts sees it. */
+export class LockScope {
+  #isDecorated = false;
+  #claim: Claim | undefined = undefined;
+  #saving: 'unwatched' | 'with its keepers' | 'by itself' = 'unwatched';
+  #acquired: readonly Lock[] | undefined = undefined;
+
+  /**
+   * @param handle what the work has received: `lock`, or another handle of it
+   * @param manager the context of the lock manager, which also identifies it
+   */
+  constructor(
+    readonly handle: Lock,
+    readonly lock: HeldLock,
+    readonly manager: { readonly shutdown: { readonly hasStarted: boolean } },
+    readonly group: TaskGroup,
+  ) {}
+
+  /** True for a `@WithLock` method, and not for a callback of `withLock`. */
+  get isDecorated(): boolean {
+    return this.#isDecorated;
+  }
+
+  get claim(): Claim | undefined {
+    return this.#claim;
+  }
+
+  /** Whether the work is inside of a keeper, and has not saved anything apart from it. */
+  get isUnsaved(): boolean {
+    return this.#saving === 'with its keepers';
+  }
+
+  /** The re-entered handles that the work has got from `acquire`, and still has. */
+  get acquired(): Lock[] {
+    return this.#acquired?.filter((handle) => !isReleased(handle)) ?? [];
+  }
+
+  decorated(): void {
+    this.#isDecorated = true;
+  }
+
+  claimed(claim: Claim): void {
+    this.#claim = claim;
+  }
+
+  startedInKeeper(): void {
+    this.#saving = 'with its keepers';
+  }
+
+  savedByItself(): void {
+    this.#saving = 'by itself';
+  }
+
+  received(handle: Lock): void {
+    this.#acquired = [...this.acquired, handle];
+  }
+}
+
+/** The unit of a `LockScope`. It drops the scope when the work ends. */
+export class LockUnit implements Unit {
+  #scope: LockScope | undefined;
+  #hasLostLock = false;
+
+  constructor(scope: LockScope) {
+    this.#scope = scope;
+    scope.lock.enterScope();
+  }
+
+  get isOpen(): boolean {
+    return this.#scope !== undefined;
+  }
+
+  get scope(): LockScope | undefined {
+    return this.#scope;
+  }
+
+  get handle(): Lock | undefined {
+    return this.#scope?.handle;
+  }
+
+  /** Whether the work has ended with a lost lock. Code that it has started may still run. */
+  get hasLostLock(): boolean {
+    return this.#hasLostLock;
+  }
+
+  end(): void {
+    this.#hasLostLock = this.handle!.loss !== undefined;
+    this.#scope = undefined;
+  }
+}
+
+/** Returns undefined unless the unit is work under a lock that still runs. */
+export function scopeOf(unit: Unit): LockScope | undefined {
+  return unit instanceof LockUnit ? unit.scope : undefined;
+}
+
+/** Returns the scopes whose work still runs, the innermost first. */
+export function scopesOf(units: Units = currentUnits()): LockScope[] {
+  return units.flatMap((unit) => scopeOf(unit) ?? []);
+}
+
+/** Returns the innermost scope that `matches`. */
+export function findScope(
+  matches: (scope: LockScope) => boolean = () => true,
+  units: Units = currentUnits(),
+): LockScope | undefined {
+  for (const unit of units) {
+    const scope = scopeOf(unit);
+    if (scope && matches(scope)) return scope;
+  }
+  return undefined;
+}
+
+/** Returns the scope of the scheduled run that the running code belongs to. */
+export function findScopeOfRun(units: Units = currentUnits()): LockScope | undefined {
+  return findScope(({ lock }) => lock.innerWork !== undefined, units);
+}
+
+/**
+ * Returns the innermost lock of the running code, unless that code has released it. A lost lock is never skipped,
+ * because a write that is guarded with the token of an outer lock would succeed.
+ */
+export function currentLock(): Lock | undefined {
+  for (const unit of currentUnits()) {
+    if (!(unit instanceof LockUnit)) continue;
+    const { handle, hasLostLock } = unit;
+    if (hasLostLock) return undefined;
+    if (handle && (!isReleased(handle) || handle.loss)) return handle;
+  }
+  return undefined;
+}

@@ -1,0 +1,98 @@
+import { AsyncLocalStorage } from 'node:async_hooks';
+import type { LockShutdownError } from '../../common/errors.js';
+import type { Lock } from '../lock.js';
+import type { LockSettings } from '../lock.options.js';
+import type { Keeper, ObservedKeeper } from './keeper.js';
+
+/**
+ * Work around a call for a lock: a request, a message, a queue job, a listener, a scheduled run, a transaction, or the
+ * work under another lock. A unit has only the members that it knows something about. For each other one, the units
+ * around it answer. See docs/design/architecture.md#units-of-work.
+ *
+ * Timers and connections that the work has started keep its unit, so a unit must drop large objects at its end.
+ */
+export interface Unit {
+  /** False after its end, and if it only marks its code. The next unit of the same class inside of it then replaces it. */
+  readonly isOpen: boolean;
+
+  // What it holds.
+
+  /** The lock that its work has received. */
+  readonly handle?: Lock | undefined;
+  /** Keeps the keys of the calls inside of it until its end, and lends them to later calls. */
+  readonly keeper?: ObservedKeeper;
+  /** Lends the keys of one call, but doesn't keep those of the calls inside of it. */
+  readonly lender?: Keeper | undefined;
+  /** Returns the keepers that it has got in its arguments. They keep no keys, because its calls need not use them. */
+  findPassedKeepers?(): readonly ObservedKeeper[];
+
+  // What becomes of a refusal.
+
+  /** Whether its calls wait without having asked for it, because nobody would repeat them. */
+  readonly waitsByDefault?: boolean;
+  /** Whether the code that has started it may be waiting for it. */
+  readonly canBeAwaitedByParent?: boolean;
+  /** Called when one of its calls has not got its lock. */
+  callRefused?(error: unknown, settings: LockSettings): void;
+  /** Called if the process will probably exit before one of its calls gets this error. */
+  callAbandoned?(error: LockShutdownError): void;
+
+  // What a shutdown does with it.
+
+  /** Set if the application waits for its end before it exits. */
+  readonly awaitedAs?: 'request' | 'job' | undefined;
+  /** Whether the scheduler has started it. No hook ends such work, even if it begins during the startup. */
+  readonly isScheduled?: boolean;
+  /** Whether its source has closed, so that nobody would learn the outcome of work that begins now. */
+  readonly isTooLate?: boolean | undefined;
+  /** Called for each call for a lock inside of it, before anything else. */
+  callStarted?(): void;
+  /** Called while it is awaited, when a shutdown has refused one of its calls, or has ended the lock of one. */
+  callStopped?(): void;
+}
+
+/** Units form a tree. This is the path from some code to the root, so the innermost unit comes first. */
+export type Units = readonly Unit[];
+
+export const NO_UNITS: Units = [];
+
+const storage = new AsyncLocalStorage<Units>();
+
+/** Returns the units around the running code, including some that have ended. */
+export function currentUnits(): Units {
+  return storage.getStore() ?? NO_UNITS;
+}
+
+/** Returns the innermost unit of this class around the running code. It may have ended. */
+export function findUnit<T extends Unit>(type: abstract new (...args: never[]) => T): T | undefined {
+  return currentUnits().find((unit) => unit instanceof type) as T | undefined;
+}
+
+/** Everything that `work` calls or starts is inside of `unit`. */
+export function runInUnit<T, A extends unknown[]>(unit: Unit, work: (...args: A) => T, ...args: A): T {
+  return storage.run(withInnermost(unit), work, ...args);
+}
+
+/** Like `runInUnit`, for the rest of the running code. That ends at the latest with the `runInUnit` around it. */
+export function enterUnit(unit: Unit): void {
+  storage.enterWith(withInnermost(unit));
+}
+
+/** For a callback that has the async context of other code, or that must not be inside of some unit. */
+export function runInUnits<T>(units: Units, work: () => T): T {
+  return storage.run(units, work);
+}
+
+export function runOutsideOf<T>(unit: Unit | undefined, work: () => T): T {
+  const others = currentUnits().filter((each) => each !== unit);
+  return runInUnits(others, work);
+}
+
+/** Drops the ended units of the same class. Otherwise, work that plans its own next round would keep all earlier rounds. */
+function withInnermost(unit: Unit): Units {
+  const units = [unit];
+  for (const outer of currentUnits()) {
+    if (outer.constructor !== unit.constructor || outer.isOpen) units.push(outer);
+  }
+  return units;
+}
