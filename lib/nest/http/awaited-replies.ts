@@ -1,9 +1,9 @@
 import type { HttpAdapterHost } from '@nestjs/core';
+import { patch, type Around } from '../../common/patch.js';
 import { findScope } from '../../locks/units/lock-scope.js';
 import { findPrototypeOfReplies, type Reply } from '../internals/fastify-reply.js';
-import { onResponseEnd, wrapMethod } from './response-events.js';
-
-const replacements = new WeakSet<object>();
+import { patchShared } from '../internals/shared-methods.js';
+import { onResponseEnd } from './response-events.js';
 
 /**
  * A reply of Fastify can be awaited, which `return reply.send(…)` does. In Fastify 5.12.10, and with HTTP/2, that wait
@@ -11,20 +11,18 @@ const replacements = new WeakSet<object>();
  */
 export function endLockedWaitsForReplies(http: HttpAdapterHost): void {
   const prototype = findPrototypeOfReplies(http);
-  const original = prototype?.then;
-  if (!prototype || typeof original !== 'function' || replacements.has(original)) return;
-  const replacement: Reply['then'] = function (fulfilled, rejected) {
-    if (!findScope()) return original.call(this, fulfilled, rejected);
-    new Promise<void>((resolve, reject) => {
-      original.call(this, resolve, reject);
-      onResponseEnd(this.raw, () => resolve());
-    })
-      .then(() => skipRemainingSteps(this))
-      .then(fulfilled, (error: unknown) => rejected?.(error));
-  };
-  replacements.add(replacement);
-  Reflect.set(prototype, 'then', replacement);
+  if (prototype) patchShared('then', waitForEnd, prototype);
 }
+
+const waitForEnd: Around<Reply, 'then'> = function (then, fulfilled, rejected) {
+  if (!findScope()) return then(fulfilled, rejected);
+  new Promise<void>((resolve, reject) => {
+    then(resolve, reject);
+    onResponseEnd(this.raw, () => resolve());
+  })
+    .then(() => skipRemainingSteps(this))
+    .then(fulfilled, (error: unknown) => rejected?.(error));
+};
 
 /**
  * A hook refuses a request by awaiting its reply. After that wait, Fastify runs the next hooks and the handler unless the
@@ -35,10 +33,10 @@ function skipRemainingSteps(reply: Reply): void {
   const markAsSent = (): unknown =>
     Object.defineProperty(reply, 'sent', { value: true, configurable: true, writable: true });
   markAsSent();
-  wrapMethod(reply, 'send', (send) => {
+  patch(reply, 'send', (send, ...args) => {
     Reflect.deleteProperty(reply, 'sent');
     try {
-      return send();
+      return send(...args);
     } finally {
       markAsSent();
     }

@@ -1,7 +1,7 @@
 import { HttpException } from '@nestjs/common';
 import type { ServerResponse } from 'node:http';
 import { FIRST_ERROR_STATUS } from './handler-status.js';
-import { wrapMethod } from './response-events.js';
+import { patch } from '../../common/patch.js';
 import { isStream, isWebResponse } from './streams.js';
 
 type Method = (...args: unknown[]) => unknown;
@@ -59,13 +59,13 @@ export class HandlerAnswer {
   }
 
   #watch(target: object, name: string, toAnswer: (args: unknown[]) => Answer): void {
-    wrapMethod(target, name, (call, args) => {
+    patch(target as Record<string, (...args: unknown[]) => unknown>, name, (call, ...args) => {
       const answer = this.isOtherCode() ? 'none' : toAnswer(args);
       const before = this.#answer;
       // This comes first, because a middleware can turn one `end` into `write` and `end`.
       this.#record(answer);
       try {
-        return call();
+        return call(...args);
       } catch (error) {
         this.#answer = before;
         throw error;

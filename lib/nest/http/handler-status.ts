@@ -1,4 +1,5 @@
 import type { ServerResponse } from 'node:http';
+import { patch } from '../../common/patch.js';
 import { nextTick } from '../../common/runtime.js';
 import { findUnit, runInUnit, type Unit } from '../../locks/units/unit.js';
 import { runsForRequest } from './request-unit.js';
@@ -6,9 +7,11 @@ import { runsForRequest } from './request-unit.js';
 export const FIRST_ERROR_STATUS = 400;
 
 /** Streams emit these in the context of their connection, although the listeners belong to the handler. */
-const BODY_EVENTS: readonly (string | symbol)[] = ['data', 'readable', 'end', 'error', 'close'];
+const BODY_EVENTS: readonly unknown[] = ['data', 'readable', 'end', 'error', 'close'];
 /** These throw or emit an error when the response has been sent. */
 const WRITING_METHODS = ['setHeader', 'appendHeader', 'removeHeader', 'writeHead', 'write', 'end'] as const;
+
+type Methods = Record<string, (...args: unknown[]) => unknown>;
 
 /**
  * Keeps the status of a route handler apart from an error that other code sends in its place, such as the 408 of a
@@ -70,12 +73,10 @@ export class HandlerStatus implements Unit {
   }
 
   #bindBodyEvents(): void {
-    const { req: request } = this.response;
-    // Behind a serverless adapter, only Express replaces a stand-in by the real request.
-    if (typeof request.emit !== 'function') return;
-    const emit = request.emit.bind(request) as (event: string | symbol, ...args: unknown[]) => boolean;
-    request.emit = (event: string | symbol, ...args: unknown[]) =>
-      BODY_EVENTS.includes(event) ? runInUnit(this, emit, event, ...args) : emit(event, ...args);
+    // Behind a serverless adapter, the request can be a stand-in without this method.
+    patch(this.response.req as unknown as Methods, 'emit', (emit, ...args) =>
+      BODY_EVENTS.includes(args[0]) ? runInUnit(this, emit, ...args) : emit(...args),
+    );
   }
 
   /**
@@ -85,17 +86,14 @@ export class HandlerStatus implements Unit {
   #replace(status: number): void {
     this.#statusIfReplaced = status;
     const { response } = this;
-    const methods = response as unknown as Record<string, ((...args: unknown[]) => unknown) | undefined>;
     for (const name of WRITING_METHODS) {
-      const write = methods[name]?.bind(response);
-      if (!write) continue;
-      methods[name] = (...args) => {
+      patch(response as unknown as Methods, name, (write, ...args) => {
         if (!response.writableEnded) return write(...args);
         if (name === 'writeHead') this.#onStatus(args[0] as number);
         const callback = args.at(-1);
         if (typeof callback === 'function') nextTick(callback as () => void);
         return name === 'write' || response;
-      };
+      });
     }
   }
 }

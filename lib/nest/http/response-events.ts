@@ -1,5 +1,6 @@
 import type { ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
+import { patch } from '../../common/patch.js';
 
 /*
  * The start and the end of a response. That of a serverless adapter only resembles the one of Node.js: its sockets are
@@ -16,8 +17,8 @@ export function onResponseStart(response: ServerResponse, listener: () => void):
   }
   let pending: (() => void) | undefined = listener;
   // Node.js has no event for this, but each way to send a response calls this method.
-  wrapMethod(response, 'writeHead', (writeHead) => {
-    const result = writeHead();
+  patch(response, 'writeHead', (writeHead, ...args) => {
+    const result = writeHead(...args);
     pending?.();
     pending = undefined;
     return result;
@@ -58,18 +59,6 @@ export function onResponseEnd(response: ServerResponse, listener: (isCutOff: boo
 /** A mock can have only one of the two names of this method. */
 function removeListener(response: ServerResponse, event: string, listener: () => void): void {
   response['off' in (response as object) ? 'off' : 'removeListener'](event, listener);
-}
-
-/** Replaces a method, if `target` has it. The proxy keeps its members, so that a mock can still tell its calls. */
-export function wrapMethod(
-  target: object,
-  name: string,
-  around: (call: () => unknown, args: unknown[]) => unknown,
-): void {
-  const original: unknown = Reflect.get(target, name);
-  if (typeof original !== 'function') return;
-  const apply = (_: unknown, __: unknown, args: unknown[]): unknown => around(() => original.apply(target, args), args);
-  Object.assign(target, { [name]: new Proxy(original, { apply }) });
 }
 
 export function destroyResponse(response: ServerResponse): void {

@@ -1,3 +1,6 @@
+import type { Around } from '../../common/patch.js';
+import { patchShared } from './shared-methods.js';
+
 /** The prototype of `Job` of BullMQ. */
 interface JobPrototype {
   waitUntilFinished?: (...args: unknown[]) => Promise<unknown>;
@@ -13,19 +16,13 @@ const waits = new WeakMap<JobPrototype, { count: number }>();
 
 /** Call this for a new worker, because a request can begin to wait before the shutdown does. */
 export function watchAwaitedJobs({ Job }: WithJobClass): void {
-  const prototype = Job?.prototype;
-  const waitUntilFinished = prototype?.waitUntilFinished;
-  if (!prototype || typeof waitUntilFinished !== 'function' || waits.has(prototype)) return;
-  const open = { count: 0 };
-  waits.set(prototype, open);
-  prototype.waitUntilFinished = async function (...args) {
+  if (typeof Job?.prototype?.waitUntilFinished !== 'function') return;
+  const open = waits.getOrInsert(Job.prototype, { count: 0 });
+  const count: Around<JobPrototype, 'waitUntilFinished'> = (wait, ...args) => {
     open.count++;
-    try {
-      return await waitUntilFinished.apply(this, args);
-    } finally {
-      open.count--;
-    }
+    return Promise.try(wait, ...args).finally(() => open.count--);
   };
+  patchShared('waitUntilFinished', count, Job.prototype);
 }
 
 /** Whether this process awaits a job, or BullMQ doesn't show that. Each queue counts, because a flow spans several. */

@@ -1,5 +1,6 @@
 import type { InjectionToken } from '@nestjs/common';
-import { ModuleRef, type LazyModuleLoader, type ModulesContainer } from '@nestjs/core';
+import { MetadataScanner, ModuleRef, type LazyModuleLoader, type ModulesContainer } from '@nestjs/core';
+import { patch } from '../../common/patch.js';
 
 export type NestModule = ModulesContainer extends Map<string, infer M> ? M : never;
 export type InstanceWrapper = NestModule['providers'] extends Map<unknown, infer W> ? W : never;
@@ -29,6 +30,15 @@ function readInstance(wrapper: InstanceWrapper): unknown {
     // In Nest 10.4, this getter overflows the stack for a provider that a lazy load has failed to create.
     return undefined;
   }
+}
+
+/** Only the modules of the start count, because Nest gives a lazy module no routes and no message handlers. */
+export function hasControllerMethod(modules: ModulesContainer, matches: (method: object) => boolean): boolean {
+  const controllers = [...modules.values()].flatMap((module) => [...module.controllers.values()]);
+  return controllers.some(({ metatype }) => {
+    const prototype = (metatype?.prototype ?? {}) as Record<string, object>;
+    return new MetadataScanner().getAllMethodNames(prototype).some((name) => matches(prototype[name]!));
+  });
 }
 
 /** Returns the modules of the application. Undefined for a mock, as tools create it that mock all dependencies. */
@@ -122,16 +132,15 @@ export function onLazyLoad(
   modules: ModulesContainer,
   hook: (loading: Promise<readonly NestModule[]>) => Promise<unknown>,
 ): void {
-  const load = loader.load.bind(loader);
   const modulesOfLoad = (moduleRef: ModuleRef): NestModule[] => {
     const module = findModule(modules, moduleRef);
     return module ? withImports(module) : [...modules.values()];
   };
-  loader.load = async (...args) => {
+  patch(loader, 'load', async (load, ...args) => {
     const moduleRef = load(...args);
     await hook(moduleRef.then(modulesOfLoad));
     return moduleRef;
-  };
+  });
 }
 
 function withImports(module: NestModule): NestModule[] {

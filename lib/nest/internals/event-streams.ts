@@ -1,20 +1,14 @@
-import { RouterResponseController } from '@nestjs/core/router/router-response-controller.js';
 import type { ServerResponse } from 'node:http';
 import { isPromise } from 'node:util/types';
 import { EMPTY, isObservable, Observable, Subscriber } from 'rxjs';
+import { patchShared } from './shared-methods.js';
 
 interface ResponseController {
   /** @param result an Observable. Newer versions also pass a promise of one. */
   sse?: (result: unknown, response: ServerResponse, ...further: unknown[]) => unknown;
 }
 
-const controller = RouterResponseController.prototype as unknown as ResponseController;
 const skippedResponses = new WeakSet<ServerResponse>();
-let isPatched = false;
-
-export function canPatchEventStreams(): boolean {
-  return typeof controller.sse === 'function';
-}
 
 /**
  * Makes Nest send no event for the `undefined` of a skipped call. The method can't return an empty stream itself, because
@@ -29,10 +23,7 @@ export function markAsSkipped(response: ServerResponse): void {
  * versions of Nest write its message into the stream.
  */
 export function patchEventStreams(mapError: (error: unknown) => unknown): void {
-  const { sse } = controller;
-  if (isPatched || !sse) return;
-  isPatched = true;
-  controller.sse = function (result, response, ...further): unknown {
+  patchShared<ResponseController>('sse', (sse, result, response, ...further) => {
     const prepare = (events: unknown): unknown => {
       if (events === undefined && skippedResponses.has(response)) return EMPTY;
       if (!isObservable(events)) return events;
@@ -50,6 +41,6 @@ export function patchEventStreams(mapError: (error: unknown) => unknown): void {
         events.subscribe(forwarder);
       });
     };
-    return sse.call(this, isPromise(result) ? result.then(prepare) : prepare(result), response, ...further);
-  };
+    return sse(isPromise(result) ? result.then(prepare) : prepare(result), response, ...further);
+  });
 }

@@ -1,6 +1,7 @@
 import { Catch, type ArgumentsHost } from '@nestjs/common';
-import { BaseExceptionFilter, ExternalContextCreator, type ModulesContainer } from '@nestjs/core';
+import { type BaseExceptionFilter, ExternalContextCreator, type ModulesContainer } from '@nestjs/core';
 import { BaseExceptionFilterContext } from '@nestjs/core/exceptions/base-exception-filter-context.js';
+import { patchShared } from './shared-methods.js';
 
 /** An exception filter, as Nest stores it for a handler. */
 export interface FilterEntry {
@@ -19,7 +20,6 @@ interface FilterContext {
   createConcreteContext?: (filters: object[]) => Partial<FilterEntry>[];
 }
 
-const installed = new WeakSet<FilterFactory | ErrorMapper>();
 const prototype = BaseExceptionFilterContext.prototype as unknown as FilterContext;
 
 /** Whether Nest has the method to patch, and stores a filter as a `FilterEntry`. */
@@ -49,22 +49,15 @@ export function patchesCopyOfNest(modules: ModulesContainer): boolean {
  * down all routes, and miss the errors of guards and middleware.
  */
 export function prependFilter(create: FilterFactory): void {
-  if (installed.has(create) || !canPrependFilter()) return;
-  installed.add(create);
-  const { createContext } = prototype;
-  prototype.createContext = function (...args) {
-    const filters = createContext.apply(this, args);
+  if (!canPrependFilter()) return;
+  patchShared<FilterContext, 'createContext'>('createContext', (createContext, ...args) => {
+    const filters = createContext(...args);
     // Nest tries the last filter first.
     return [...filters, create([...filters].reverse())];
-  };
+  });
 }
 
 /** Passes each error through `map` before Nest's built-in filter answers an HTTP request with it. */
 export function mapBuiltInAnswers(map: ErrorMapper): void {
-  if (installed.has(map)) return;
-  installed.add(map);
-  const answer: (error: unknown, host: ArgumentsHost) => void = Reflect.get(BaseExceptionFilter.prototype, 'catch');
-  BaseExceptionFilter.prototype.catch = function (error: unknown, host: ArgumentsHost): void {
-    return answer.call(this, map(error, host), host);
-  };
+  patchShared<BaseExceptionFilter, 'catch'>('catch', (answer, error, host) => answer(map(error, host), host));
 }

@@ -1,4 +1,5 @@
 import type { AbstractHttpAdapter } from '@nestjs/core';
+import { patch } from '../../common/patch.js';
 
 interface Express {
   handle?: (...args: unknown[]) => unknown;
@@ -11,10 +12,8 @@ interface Express {
 export function onExpressRequest(adapter: Partial<AbstractHttpAdapter> | undefined, listener: () => void): void {
   const express = adapter?.getInstance?.<Express | undefined>();
   if (typeof express !== 'function') return;
-  const { handle } = express as Express;
-  if (!handle) return;
-  (express as Express).handle = function (...args): unknown {
+  patch(express as Express, 'handle', (handle, ...args) => {
     listener();
-    return handle.apply(this, args);
-  };
+    return handle(...args);
+  });
 }

@@ -4,6 +4,7 @@ import type { ServerResponse } from 'node:http';
 export interface Reply {
   readonly raw: ServerResponse;
   readonly sent: boolean;
+  send(...args: unknown[]): unknown;
   readonly then: (this: Reply, fulfilled: () => void, rejected?: (error: unknown) => void) => void;
 }
 

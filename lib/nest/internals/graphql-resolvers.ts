@@ -1,6 +1,7 @@
 import type { ModulesContainer } from '@nestjs/core';
 import { isPromise } from 'node:util/types';
 import { LockError } from '../../common/errors.js';
+import { patch } from '../../common/patch.js';
 import { instancesOf, type NestModule } from './container.js';
 
 type Resolver = (...args: unknown[]) => unknown;
@@ -30,27 +31,25 @@ export function mapResolverErrors(modules: ModulesContainer, map: (error: unknow
   const instances = instancesOf(graphqlModules(modules));
   instances.filter(isApolloDriver).forEach(keepCodesOfLockErrors);
   for (const explorer of instances.filter(isExplorer)) {
-    const create = explorer.createContextCallback.bind(explorer);
-    explorer.createContextCallback = (...definition) => {
+    patch(explorer, 'createContextCallback', (create, ...definition) => {
       const resolve = create(...definition);
       return function (this: unknown, ...args: unknown[]): unknown {
         const result = resolve.apply(this, args);
         return isPromise(result) ? result.then(onValue, onError) : result;
       };
-    };
+    });
   }
 }
 
 /** The driver would give an `HttpException` with the status 409 or 503 the code `INTERNAL_SERVER_ERROR`. */
 function keepCodesOfLockErrors(driver: ApolloDriver): void {
-  const create = driver.createTransformHttpErrorFn.bind(driver);
-  driver.createTransformHttpErrorFn = () => {
+  patch(driver, 'createTransformHttpErrorFn', (create): ErrorFormatter => {
     const transform = create();
     return (formatted, error) => {
       const hasCode = error?.originalError instanceof LockError && 'extensions' in error.originalError;
       return hasCode ? formatted : transform(formatted, error);
     };
-  };
+  });
 }
 
 export function canMapResolverErrors(modules: ModulesContainer): boolean {

@@ -1,4 +1,5 @@
 import { promisify } from 'node:util';
+import { patch } from '../../common/patch.js';
 import { describeMethod } from '../locked-method.js';
 import { instancesOf, type NestModule } from './container.js';
 import { isEventEmitterModule, runAsListener } from './listeners.js';
@@ -21,13 +22,13 @@ interface SubscribersLoader {
 export function wrapListeners(modules: Iterable<NestModule>, run: RunHandler): void {
   const instances = instancesOf([...modules].filter(isEventEmitterModule));
   for (const loader of instances.filter(hasMembers<SubscribersLoader>('wrapFunctionInTryCatchBlocks'))) {
-    const callListener = loader.wrapFunctionInTryCatchBlocks.bind(loader);
-    loader.wrapFunctionInTryCatchBlocks = (instance, name, args, ...others) =>
+    patch(loader, 'wrapFunctionInTryCatchBlocks', (callListener, instance, name, args, ...others) =>
       run(
         () => describeMethod(instance, name),
         args,
         () => runAsListener(instance, name, () => callListener(instance, name, args, ...others)),
-      );
+      ),
+    );
   }
 }
 
@@ -45,16 +46,15 @@ interface EventBus {
 export function wrapEventBuses(modules: Iterable<NestModule>, run: RunHandler): void {
   const instances = instancesOf([...modules].filter(({ metatype }) => metatype.name === 'CqrsModule'));
   for (const bus of instances.filter(hasMembers<EventBus>('commandBus', 'moduleRef', 'registerSagas', 'bind'))) {
-    const bind = bus.bind.bind(bus);
     const { moduleRef } = bus;
     const resolve: Handler = async (...args) => withWrappedMethod(await moduleRef.resolve(...args), 'handle', run);
     bus.moduleRef = withMethod(moduleRef, 'resolve', resolve);
     bus.commandBus = withWrappedMethod(bus.commandBus, 'execute', (_, ...call) => run(() => 'a saga', ...call));
-    bus.bind = (handler, ...others) => {
+    patch(bus, 'bind', (bind, handler, ...others) => {
       if ('handle' in handler) return bind(withWrappedMethod(handler, 'handle', run), ...others);
       const get = (): unknown => handler.instance && withWrappedMethod(handler.instance, 'handle', run);
       return bind(Object.create(handler, { instance: { get } }) as typeof handler, ...others);
-    };
+    });
   }
 }
 
@@ -67,8 +67,7 @@ interface BullExplorer {
 export function wrapBullProcessors(modules: Iterable<NestModule>, run: RunHandler): void {
   const instances = instancesOf([...modules].filter(({ metatype }) => 'registerQueue' in metatype));
   for (const explorer of instances.filter(hasMembers<BullExplorer>('handleProcessor', 'handleListener'))) {
-    const handleProcessor = explorer.handleProcessor.bind(explorer);
-    explorer.handleProcessor = (instance, name, queue, ...others) => {
+    patch(explorer, 'handleProcessor', (handleProcessor, instance, name, queue, ...others) => {
       const nameOf = (): string => describeMethod(instance, name);
       const apply = (processor: Handler, self: unknown, [job, done]: unknown[]): unknown => {
         if (typeof done !== 'function') return run(nameOf, [job], () => processor.call(self, job));
@@ -81,7 +80,7 @@ export function wrapBullProcessors(modules: Iterable<NestModule>, run: RunHandle
         typeof argument === 'function' ? new Proxy(argument as Handler, { apply }) : argument;
       const process: Handler = (...args) => queue.process(...args.map(wrap));
       return handleProcessor(instance, name, withMethod(queue, 'process', process), ...others);
-    };
+    });
   }
 }
 

@@ -1,5 +1,6 @@
 import { NestApplicationContext, type ModulesContainer } from '@nestjs/core';
-import { onMicroserviceOfSecondCore } from './second-core.js';
+import { patch, type Around } from '../../common/patch.js';
+import { patchShared } from './shared-methods.js';
 import { warnOfVersion } from './unsupported-version.js';
 
 const UNORDERED_START =
@@ -38,11 +39,9 @@ interface Application {
   dispose?: (...args: unknown[]) => Promise<unknown>;
 }
 
-type Caller = (this: Application, signal?: string, ...further: unknown[]) => Promise<unknown>;
-type Callers = Record<string, Caller | undefined>;
+type Callers = Record<string, ((signal?: string, ...further: unknown[]) => Promise<unknown>) | undefined>;
 
 const prototype = NestApplicationContext.prototype as unknown as Callers;
-let isPatched = false;
 
 /**
  * Runs code before and after each hook of all modules, whichever order Nest gives them. Nest has no API for that, so this
@@ -61,10 +60,7 @@ export class HookPhases {
     private readonly phases: Readonly<Record<Hook, Phase>>,
   ) {
     Object.assign(modules, { [PHASES]: this });
-    if (isPatched) return;
-    isPatched = true;
-    wrapCallers(prototype);
-    onMicroserviceOfSecondCore((microservice) => wrapCallers(microservice as Callers));
+    for (const hook of Object.keys(HOOKS) as Hook[]) patchShared<Callers>(HOOKS[hook].caller, aroundCaller(hook));
   }
 
   /** Whether hooks of the start can have run before their phase. */
@@ -103,13 +99,11 @@ export class HookPhases {
 
   /** A server that fails to close ends the shutdown, so that counts as a failure of the phase before it. */
   watchServers(application: Application): void {
-    const { dispose } = application;
-    if (!dispose || this.watchedApplications.has(application)) return;
+    if (this.watchedApplications.has(application)) return;
     this.watchedApplications.add(application);
-    application.dispose = (...args) =>
-      Promise.resolve(dispose.apply(application, args)).catch((error: unknown) =>
-        this.fail('beforeApplicationShutdown', error),
-      );
+    patch(application, 'dispose', (dispose, ...args) =>
+      Promise.resolve(dispose(...args)).catch((error: unknown) => this.fail('beforeApplicationShutdown', error)),
+    );
   }
 
   private async fail(hook: Hook, error: unknown): Promise<never> {
@@ -123,16 +117,16 @@ export class HookPhases {
   }
 }
 
-function wrapCallers(owner: Callers): void {
-  for (const hook of Object.keys(HOOKS)) wrapCaller(owner, hook as Hook);
+/** For an application that doesn't inherit from our copy of `NestApplicationContext`. */
+export function patchHookCallers(application: object): void {
+  for (const hook of Object.keys(HOOKS) as Hook[])
+    patch(application as Callers, HOOKS[hook].caller, aroundCaller(hook));
 }
 
-function wrapCaller(owner: Callers, hook: Hook): void {
-  const callHooks = owner[HOOKS[hook].caller];
-  if (!callHooks) return;
-  owner[HOOKS[hook].caller] = function (...args) {
+function aroundCaller(hook: Hook): Around<Callers, string> {
+  return function (this: Application, callHooks, ...args) {
     const phases = this.container?.getModules?.()[PHASES];
     if (hook === 'beforeApplicationShutdown') phases?.watchServers(this);
-    return phases ? phases.run(hook, async () => callHooks.apply(this, args), args[0]) : callHooks.apply(this, args);
+    return phases ? phases.run(hook, async () => callHooks(...args), args[0]) : callHooks(...args);
   };
 }

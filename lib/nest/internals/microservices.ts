@@ -1,5 +1,5 @@
-import { NestApplicationContext, type ModulesContainer } from '@nestjs/core';
-import { onMicroserviceOfSecondCore } from './second-core.js';
+import type { ModulesContainer } from '@nestjs/core';
+import { patchShared, UNSETTLED_MESSAGES } from './shared-methods.js';
 import { warnOfVersion } from './unsupported-version.js';
 
 export type MessageHandler = ((...args: unknown[]) => unknown) & {
@@ -38,7 +38,7 @@ export interface Microservice {
 type Listener = (microservice: Microservice, server: NestServer) => void;
 
 interface Context extends Microservice {
-  selectContextModule: (this: Context) => void;
+  selectContextModule(): void;
   readonly container?: { getModules(): { readonly [LISTENER]?: Listener } };
   readonly registerListeners?: unknown;
   /** Nest 10 calls it `server`. */
@@ -46,14 +46,8 @@ interface Context extends Microservice {
   readonly server?: Partial<NestServer>;
 }
 
-const prototype = NestApplicationContext.prototype as unknown as Context;
 /** A property of the modules, because an `instrument` can replace the injected container by a proxy. */
 const LISTENER = Symbol('nestjs-fenced-lock: listener for microservices');
-let isPatched = false;
-
-export function canFindMicroservices(): boolean {
-  return typeof prototype.selectContextModule === 'function';
-}
 
 /**
  * Calls `listener` for each microservice of the application, when it has its server. Providers can't reach servers in
@@ -61,21 +55,17 @@ export function canFindMicroservices(): boolean {
  */
 export function onMicroservice(modules: ModulesContainer, listener: Listener): void {
   Object.assign(modules, { [LISTENER]: listener });
-  if (isPatched || !canFindMicroservices()) return;
-  isPatched = true;
-  const { selectContextModule } = prototype;
-  prototype.selectContextModule = function (): void {
-    selectContextModule.call(this);
-    if (typeof this.registerListeners === 'function') announce(this);
-  };
-  onMicroserviceOfSecondCore((microservice) => announce(microservice as Context));
+  patchShared<Context, 'selectContextModule'>('selectContextModule', function (select) {
+    select();
+    if (typeof this.registerListeners === 'function') announceMicroservice(this);
+  });
 }
 
-function announce(microservice: Context): void {
+export function announceMicroservice(created: object): void {
+  const microservice = created as Context;
   const listener = microservice.container?.getModules()[LISTENER];
   if (!listener) return;
   const server = microservice.serverInstance ?? microservice.server;
   if (typeof server?.getHandlers === 'function') return listener(microservice, server as NestServer);
-  const effect = 'A refused message can stay unacknowledged, and a shutdown can drop the answer of a message handler.';
-  warnOfVersion('@nestjs/microservices', effect);
+  warnOfVersion('@nestjs/microservices', UNSETTLED_MESSAGES);
 }

@@ -1,3 +1,4 @@
+import { patch } from '../../common/patch.js';
 import { mayAwaitJob, watchAwaitedJobs, type WithJobClass } from './awaited-jobs.js';
 import { instancesOf, providedValues, type NestModule } from './container.js';
 
@@ -64,10 +65,10 @@ function toBullMqWorker(owner: object): QueueWorker[] {
     pause() {
       const jobsEnded = pause();
       // BullMQ ignores a second pause, but a hook relies on it to wait for the running jobs.
-      worker.pause = async (withoutWaiting) => {
+      patch(worker, 'pause', async (_, withoutWaiting) => {
         isPausedByApplication = true;
         await Promise.all([pause(withoutWaiting), withoutWaiting ? undefined : jobsEnded]);
-      };
+      });
       return jobsEnded;
     },
     resume() {
@@ -89,7 +90,6 @@ function workerOf(processor: object): BullMqWorker | undefined {
 
 /** Sets the fields of a local pause. `pause(true)` also reconnects, which fails if a hook or `close()` does so too. */
 function toBullWorker(queue: BullQueue): QueueWorker {
-  const pause = queue.pause.bind(queue);
   let isPausedByApplication = false;
   return {
     kind: 'bull',
@@ -103,10 +103,10 @@ function toBullWorker(queue: BullQueue): QueueWorker {
           resolve();
         };
       });
-      queue.pause = (...args) => {
+      patch(queue, 'pause', (pause, ...args) => {
         isPausedByApplication = true;
         return pause(...args);
-      };
+      });
       return Promise.all(Object.values(queue.processing));
     },
     resume() {
@@ -153,8 +153,7 @@ export function wrapProcessors(modules: Iterable<NestModule>, run: (process: () 
       });
       continue;
     }
-    const decorate = service.decorate.bind(service);
-    service.decorate = (processor) => wrap(decorate(processor));
+    patch(service, 'decorate', (decorate, processor) => wrap(decorate(processor)));
   }
 }
 
@@ -167,11 +166,10 @@ function isBullExplorer(instance: object): instance is BullExplorer {
 }
 
 function onWorker(explorer: BullExplorer, onCreated: (worker: BullMqWorker) => void): void {
-  const createWorker = explorer.handleProcessor.bind(explorer);
-  explorer.handleProcessor = (host, ...settings) => {
+  patch(explorer, 'handleProcessor', (createWorker, host, ...settings) => {
     const result = createWorker(host, ...settings);
     const worker = workerOf(host);
     if (worker) onCreated(worker);
     return result;
-  };
+  });
 }

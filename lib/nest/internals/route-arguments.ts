@@ -1,6 +1,7 @@
 import type { Type } from '@nestjs/common';
 import { RouterExecutionContext } from '@nestjs/core/router/router-execution-context.js';
 import { RouteParamtypes } from './handler-metadata.js';
+import { patchShared } from './shared-methods.js';
 
 /** Returns the value of an added argument. `handler` is the function that Nest calls, with all its decorators. */
 export type ArgumentFactory = (response: object, handler: object) => unknown;
@@ -22,10 +23,8 @@ interface Router {
   getMetadata?: (instance: object, handler: object, name: string, ...further: unknown[]) => RouteDescription;
 }
 
-const router = RouterExecutionContext.prototype as unknown as Router;
 /** By the prototype of the controller, and the name of the handler. */
 const factories = new WeakMap<object, ReadonlyMap<string | symbol, ArgumentFactory>>();
-let isPatched = false;
 
 /**
  * Makes Nest pass one more argument to these handlers. Must be called before Nest creates the routes.
@@ -35,14 +34,11 @@ let isPatched = false;
  */
 export function addRouteArguments(controller: Type, added: ReadonlyMap<string | symbol, ArgumentFactory>): void {
   factories.set(controller.prototype as object, added);
-  const { getMetadata } = router;
-  if (isPatched || !getMetadata) return;
-  isPatched = true;
-  router.getMetadata = function (instance, handler, name, ...further): RouteDescription {
-    const route = getMetadata.call(this, instance, handler, name, ...further);
+  patchShared<Router>('getMetadata', (getMetadata, instance, handler, name, ...further) => {
+    const route = getMetadata(instance, handler, name, ...further);
     const factory = factoriesOf(instance)?.get(name);
     return factory && isKnown(route) ? withArgument(route, (response) => factory(response, handler)) : route;
-  };
+  });
 }
 
 /** Whether the router of Nest describes a route as this file expects. */

@@ -1,34 +1,32 @@
-import { NestApplication, NestApplicationContext, NestFactory } from '@nestjs/core';
+import { NestApplicationContext, type HttpAdapterHost, type ModulesContainer } from '@nestjs/core';
+import { hasControllerMethod } from './container.js';
+import { isMicroserviceHandler } from './handler-metadata.js';
+import { patchHookCallers } from './hook-phases.js';
+import { announceMicroservice } from './microservices.js';
+import { patchShared } from './shared-methods.js';
 
 interface Factory {
-  createNestInstance?: (this: Factory, application: object, ...further: unknown[]) => unknown;
+  createNestInstance(application: object, ...further: unknown[]): unknown;
 }
 
 interface HybridApplication {
-  connectMicroservice: (this: HybridApplication, ...args: unknown[]) => object;
+  connectMicroservice(...args: unknown[]): object;
 }
 
 /**
- * Calls `listener` for each new microservice that inherits from a second copy of `@nestjs/core`, as it can in a pnpm
- * workspace. The patches of `NestApplicationContext` don't reach such a microservice.
+ * A microservice can inherit from a second copy of `@nestjs/core`, as in a pnpm workspace. The patches of
+ * `NestApplicationContext` don't reach it, so it gets its own when it is created.
  */
-export function onMicroserviceOfSecondCore(listener: (microservice: object) => void): void {
-  const inspect = (created: object): object => {
-    const isMicroservice = 'registerListeners' in Object(created);
-    if (isMicroservice && !(created instanceof NestApplicationContext)) listener(created);
-    return created;
-  };
+export function followSecondCore(modules: ModulesContainer, { httpAdapter }: HttpAdapterHost): void {
+  if (!httpAdapter)
+    patchShared<Factory>('createNestInstance', (create, created, ...further) => create(repair(created), ...further));
+  if (hasControllerMethod(modules, isMicroserviceHandler))
+    patchShared<HybridApplication>('connectMicroservice', (connect, ...args) => repair(connect(...args)));
+}
 
-  const hybrid = NestApplication.prototype as unknown as HybridApplication;
-  const { connectMicroservice } = hybrid;
-  hybrid.connectMicroservice = function (...args): object {
-    return inspect(connectMicroservice.apply(this, args));
-  };
-
-  const factory = NestFactory as unknown as Factory;
-  const { createNestInstance } = factory;
-  if (!createNestInstance) return;
-  factory.createNestInstance = function (application, ...further): unknown {
-    return createNestInstance.call(this, inspect(application), ...further);
-  };
+function repair(created: object): object {
+  if (!('registerListeners' in Object(created)) || created instanceof NestApplicationContext) return created;
+  announceMicroservice(created);
+  patchHookCallers(created);
+  return created;
 }

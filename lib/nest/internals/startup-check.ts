@@ -2,7 +2,6 @@ import { Body, Get, Headers, Next, Param, Query, Res, Sse } from '@nestjs/common
 import { DiscoveryModule, ModuleRef, type ModulesContainer } from '@nestjs/core';
 import { logger } from '../call-logger.js';
 import { canBindFactories, canRecognizeAliases, instancesOf, modulesOf, type NestModule } from './container.js';
-import { canPatchEventStreams } from './event-streams.js';
 import { canPrependFilter, patchesCopyOfNest } from './exception-filters.js';
 import { canMapResolverErrors } from './graphql-resolvers.js';
 import {
@@ -18,12 +17,12 @@ import {
   SCHEDULER_TYPE,
 } from './handler-metadata.js';
 import { isEventEmitterModule, LISTENER_METADATA } from './listeners.js';
-import { canFindMicroservices } from './microservices.js';
 import { isBullMqModule, PROCESSOR_METADATA } from './queue-workers.js';
 import { canAddRouteArguments } from './route-arguments.js';
 import { canMapInterceptors } from './route-interceptors.js';
 import { knowsResponseParameters } from './route-parameters.js';
 import { isSchedulerModule } from './scheduler.js';
+import { SHARED_METHODS } from './shared-methods.js';
 import { canFindPromises } from './subscriptions.js';
 import { warnOfVersion } from './unsupported-version.js';
 
@@ -59,11 +58,6 @@ const REQUIREMENTS: readonly Requirement[] = [
   },
   {
     packageName: '@nestjs/core',
-    effect: 'A refused message can stay unacknowledged, and a shutdown can drop the answer of a message handler.',
-    isMet: canFindMicroservices,
-  },
-  {
-    packageName: '@nestjs/core',
     effect: 'A locked route without `@Res()` fails if it returns a stream, and keeps waiting after a disconnect.',
     isMet: canAddRouteArguments,
   },
@@ -71,11 +65,6 @@ const REQUIREMENTS: readonly Requirement[] = [
     packageName: '@nestjs/core',
     effect: 'A locked route releases its lock before an interceptor has committed its work.',
     isMet: canMapInterceptors,
-  },
-  {
-    packageName: '@nestjs/core',
-    effect: 'An `@Sse()` route can send the key of a lock to its client, and fails if it is async and skipped.',
-    isMet: canPatchEventStreams,
   },
   {
     packageName: '@nestjs/graphql',
@@ -140,6 +129,8 @@ const COPY_OF_NEST =
 /** Warns of each feature that doesn't work, because a package has changed a private member. */
 export function checkInternals(modules: ModulesContainer): void {
   for (const { packageName, effect, isMet } of REQUIREMENTS) if (!isMet(modules)) warnOfVersion(packageName, effect);
+  for (const [name, { owner, effectIfMissing }] of Object.entries(SHARED_METHODS))
+    if (effectIfMissing && !(name in owner!)) warnOfVersion('@nestjs/core', effectIfMissing);
   if (patchesCopyOfNest(modules)) logger.warn(COPY_OF_NEST);
 }
 

@@ -1,3 +1,4 @@
+import { patch } from '../../common/patch.js';
 import { findTickScope } from '../../jobs/job.js';
 import { RUNS_WITHOUT_TICK, type CronJob } from './cron-job.js';
 
@@ -34,22 +35,19 @@ export class TickCheck {
   }
 
   foundCronEntry(entry: { target: (...args: unknown[]) => unknown }): void {
-    const { target } = entry;
     this.kind = 'cron';
-    entry.target = (...args) => {
+    patch(entry, 'target', (target, ...args) => {
       if (hasTick()) this.carrier = SCHEDULER;
       return target(...args);
-    };
+    });
   }
 
   /** Must be called before `observeCronJob`, so that this patch runs with the tick. */
   foundCronJob(job: CronJob): void {
-    if (typeof job.fireOnTick !== 'function') return;
-    const fireOnTick = job.fireOnTick.bind(job);
-    job.fireOnTick = (...args) => {
+    patch(job, 'fireOnTick', (fireOnTick, ...args) => {
       this.carrier = hasTick() ? SCHEDULER_OR_CRON : undefined;
       return fireOnTick(...args);
-    };
+    });
   }
 
   methodCalled(): void {

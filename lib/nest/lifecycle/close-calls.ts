@@ -79,7 +79,7 @@ export class CloseCalls {
 
 /** After its last hook, Nest removes its listener, and sends the signal again. Only a further listener prevents the exit. */
 function endsProcess(signal: string | undefined): boolean {
-  return signal !== undefined && signalListener.countOthers(signal) <= 1;
+  return signal !== undefined && signalListener().countOthers(signal) <= 1;
 }
 
 /** A step of the shutdown that fails must not keep the hooks of the application from running. */

@@ -3,9 +3,10 @@ import { HttpAdapterHost, LazyModuleLoader, ModulesContainer } from '@nestjs/cor
 import { observeHandlers } from '../calls/observe-handlers.js';
 import { runQueueJob } from '../calls/handler-unit.js';
 import { toEventStreamError, toGraphQLError } from '../errors/application-filters.js';
-import { endLockedWaitsForReplies } from '../http/awaited-replies.js';
+import { hasControllerMethod } from '../internals/container.js';
 import { patchEventStreams } from '../internals/event-streams.js';
 import { mapResolverErrors } from '../internals/graphql-resolvers.js';
+import { isServerSentEvents } from '../internals/handler-metadata.js';
 import { HOOK_ORDER_CHECK } from '../internals/hook-order-check.js';
 import { HookPhases, type Phase } from '../internals/hook-phases.js';
 import { wrapProcessors } from '../internals/queue-workers.js';
@@ -37,7 +38,6 @@ export class LockHooksModule {
   constructor(
     @Inject(ModulesContainer) modules: ModulesContainer,
     @Inject(LazyModuleLoader) loader: LazyModuleLoader,
-    @Inject(HttpAdapterHost) http: HttpAdapterHost,
     @Inject(ReadyModules) readyModules: ReadyModules,
     @Inject(ApplicationShutdown) shutdown: ApplicationShutdown,
     @Inject(SchedulerObserver) scheduler: SchedulerObserver,
@@ -58,8 +58,7 @@ export class LockHooksModule {
           readyModules.start(loader);
           checkInternals(modules);
           mapResolverErrors(modules, toGraphQLError);
-          patchEventStreams(toEventStreamError);
-          endLockedWaitsForReplies(http);
+          if (hasControllerMethod(modules, isServerSentEvents)) patchEventStreams(toEventStreamError);
           observeHandlers(modules);
           shutdown.setStartingUp(true);
           shutdown.watchRequests();

@@ -1,11 +1,13 @@
 /**
- * Returns the one object of this name for all copies of the package in the process. Otherwise, each copy would take the
- * listener of another one for that of the application. An object with other methods needs another name.
+ * Returns a getter for the one object of this name that all copies of the package share. Otherwise, each copy would take
+ * the listener of another one for that of the application. An object with other methods needs another name.
  */
-export function processWide<T>(name: string, create: () => T): T {
+export function processWide<T>(name: string, create: () => T): () => T {
   const key = Symbol.for(`nestjs-fenced-lock: ${name}`);
-  if (!(key in process)) Object.defineProperty(process, key, { value: create() });
-  return Reflect.get(process, key) as T;
+  return () => {
+    if (!(key in process)) Object.defineProperty(process, key, { value: create() });
+    return Reflect.get(process, key) as T;
+  };
 }
 
 /** The applications that share a listener. It holds them weakly, because a test may never close its application. */

@@ -9,6 +9,7 @@ import {
   LockUnavailableError,
   StaleTokenError,
 } from '../../common/errors.js';
+import { patch } from '../../common/patch.js';
 import { stackOf } from '../../common/redact.js';
 import { setImmediate } from '../../common/runtime.js';
 import { UnawaitedCallError } from '../../fencing/transactions/nesting.js';
@@ -57,18 +58,17 @@ export class UnhandledRefusals implements RejectionHandler {
   /** Code can hold an error for any time before it throws it again, so each one counts until it is collected. */
   #liveErrors = 0;
   readonly #collected = new FinalizationRegistry<undefined>(() => {
-    if (--this.#liveErrors === 0) rejectionListener.delete(this);
+    if (--this.#liveErrors === 0) rejectionListener().delete(this);
   });
 
   constructor(private readonly http: HttpAdapterHost) {}
 
   watchMicroservice(server: NestServer): void {
     this.#hasMicroservice = true;
-    const listen = server.listen.bind(server);
-    server.listen = (...args) => {
+    patch(server, 'listen', (listen, ...args) => {
       this.#hasListened = true;
       return listen(...args);
-    };
+    });
   }
 
   applicationStarts(): void {
@@ -101,13 +101,13 @@ export class UnhandledRefusals implements RejectionHandler {
     // Node has not yet reported the calls that the last step of the shutdown has refused.
     if (this.#liveErrors > 0) await new Promise((resolve) => setImmediate(resolve));
     openApplications.delete(this);
-    rejectionListener.delete(this);
+    if (this.#liveErrors > 0) rejectionListener().delete(this);
   }
 
   /** Listens for as long as the error can become an unhandled rejection. */
   expect(error: Error): void {
     this.#collected.register(error, undefined);
-    if (this.#liveErrors++ === 0) rejectionListener.add(this);
+    if (this.#liveErrors++ === 0) rejectionListener().add(this);
   }
 
   /** Node calls this in the async context of the rejected promise. */

@@ -185,5 +185,5 @@ it('All copies of the package share one listener for signals', async () => {
   jest.resetModules();
   const second = await load();
   expect(second).not.toBe(first);
-  expect(second.signalListener).toBe(first.signalListener);
+  expect(second.signalListener()).toBe(first.signalListener());
 });

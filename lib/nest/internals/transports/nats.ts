@@ -1,3 +1,4 @@
+import { patch } from '../../../common/patch.js';
 import { hasMethods, UNKNOWN_ENVELOPE, type Transport } from './transport.js';
 
 interface Subscription {
@@ -31,31 +32,28 @@ function isNatsContext(context: unknown): context is object {
 export function natsTransport(server: NatsServer): Transport {
   const inQueueGroups: Subscription[] = [];
   let connected: NatsClient | undefined;
-  const bindEvents = server.bindEvents.bind(server);
-  server.bindEvents = (...args) => {
+  patch(server, 'bindEvents', (bindEvents, ...args) => {
     const [client] = args;
     if (!hasMethods<NatsClient>(client, 'subscribe', 'flush')) return bindEvents(...args);
     connected = client;
-    const { subscribe } = client;
-    client.subscribe = (subject, options) => {
-      const subscription = subscribe.call(client, subject, options);
+    const restore = patch(client, 'subscribe', (subscribe, subject, options) => {
+      const subscription = subscribe(subject, options);
       if (options?.queue) inQueueGroups.push(subscription);
       return subscription;
-    };
+    });
     try {
       return bindEvents(...args);
     } finally {
       // Later subscriptions belong to the application.
-      client.subscribe = subscribe;
+      restore();
     }
-  };
+  });
   const hasReplySubject = new WeakMap<object, boolean>();
-  const { getPublisher } = server;
-  server.getPublisher = (...args) => {
+  patch(server, 'getPublisher', (getPublisher, ...args) => {
     const [message, , context] = args;
     if (isNatsContext(context)) hasReplySubject.set(context, Boolean(message?.reply));
-    return getPublisher.apply(server, args);
-  };
+    return getPublisher(...args);
+  });
   return {
     hasBroker: true,
     envelopeOf: ([, context]) =>

@@ -1,3 +1,4 @@
+import { patch } from '../../../common/patch.js';
 import { findNestPrototype } from '../nest-classes.js';
 import type { Transport } from './transport.js';
 
@@ -18,11 +19,10 @@ export function tcpTransport(server: TcpServer): Transport {
   const withoutId = new WeakSet<object>();
   // Before Nest 12, a method with this name belongs to a subclass of the application.
   if (findNestPrototype<TcpServer>(server, SERVER_METHODS)?.dispatchMessage) {
-    const dispatchMessage = server.dispatchMessage!.bind(server);
-    server.dispatchMessage = (socket, packet, pattern, context) => {
+    patch(server, 'dispatchMessage', (dispatchMessage, socket, packet, pattern, context) => {
       if (packet.id === undefined) withoutId.add(context);
       return dispatchMessage(socket, packet, pattern, context);
-    };
+    });
   }
   return { envelopeOf: ([, context]) => ({ hasReplyAddress: !withoutId.has(context as object) }) };
 }

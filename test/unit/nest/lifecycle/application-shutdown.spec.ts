@@ -321,7 +321,7 @@ describe('A shutdown without hooks', () => {
 
 it('The first lock makes the process listen for signals, so that they do not cut off its work', async () => {
   const { app, locks } = await start();
-  using listen = jest.spyOn(signalListener, 'listen');
+  using listen = jest.spyOn(signalListener(), 'listen');
   await locks.withLock('report', () => undefined);
   expect(listen).toHaveBeenCalled();
   await close(app);

@@ -17,7 +17,7 @@ function setUp({ exitHooks = 0 } = {}) {
   jest.spyOn(process, 'kill').mockReturnValue(true);
   const exit = jest.spyOn(process, 'exit').mockReturnValue(undefined as never);
   Reflect.set(process, EXIT_HOOKS, { count: exitHooks });
-  const listener = Reflect.construct(signalListener.constructor, []) as typeof signalListener;
+  const listener = Reflect.construct(signalListener().constructor, []) as ReturnType<typeof signalListener>;
   function addApplication(hasTasks: boolean) {
     let endWork!: () => void;
     const ended = new Promise<void>((resolve) => (endWork = resolve));
