@@ -2,6 +2,7 @@ import { AsyncResource } from 'node:async_hooks';
 import { isObservable, Observable, Subject } from 'rxjs';
 import { setImmediate } from '../../common/runtime.js';
 import { isGrpcStreamMethod } from '../internals/handler-metadata.js';
+import { toSafeObserver } from '../internals/subscriptions.js';
 import { grpcCallOf, startRequestStream } from '../internals/transports/grpc.js';
 import { currentDelivery } from '../messages/delivery.js';
 import { callDirectly } from './direct-call.js';
@@ -39,13 +40,10 @@ export const messageCaller: Caller = {
 
 /** Otherwise, the `nack` of an interceptor that fails after the work would look like that of the handler. */
 function emitOutsideOfLock(values: Observable<unknown>): Observable<unknown> {
-  return new Observable((subscriber) =>
-    values.subscribe({
-      next: AsyncResource.bind((value: unknown) => subscriber.next(value)),
-      error: (error: unknown) => subscriber.error(error),
-      complete: () => subscriber.complete(),
-    }),
-  );
+  return new Observable((subscriber) => {
+    const caller = toSafeObserver(subscriber);
+    return values.subscribe({ ...caller, next: AsyncResource.bind(caller.next) });
+  });
 }
 
 /** A stream that the method has not read is still paused, and would never close. */

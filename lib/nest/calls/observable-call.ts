@@ -2,7 +2,7 @@ import { defer, EMPTY, isObservable, Observable, type Subscriber } from 'rxjs';
 import { leaveUndone } from '../../locks/holding/held-lock.js';
 import type { Lock } from '../../locks/lock.js';
 import { isServerSentEvents } from '../internals/handler-metadata.js';
-
+import { toSafeObserver } from '../internals/subscriptions.js';
 import { callForRequest, limitResponse } from '../http/http-call.js';
 import { type MethodCall } from './method-call.js';
 import { ObservableWork } from './observable-work.js';
@@ -24,6 +24,7 @@ export function callAsObservable(
 
 function subscribe(call: MethodCall, subscriber: Subscriber<unknown>, onSuccess?: (lock: Lock) => void): void {
   const response = call.response;
+  const caller = toSafeObserver(subscriber);
   const controller = new AbortController();
   subscriber.add(() => controller.abort());
   const forward = async (lock: Lock): Promise<void> => {
@@ -36,21 +37,18 @@ function subscribe(call: MethodCall, subscriber: Subscriber<unknown>, onSuccess?
     if (!response.isStreamed(lastValue)) return;
     const removeLimits = limitResponse(call, response, lock);
     // Nest sends the last value only when the Observable has completed.
-    subscriber.complete();
+    caller.complete();
     await response.waitForEnd();
     if (response.outcome.hasResponseFailed) leaveUndone(lock);
     removeLimits();
   };
   const onSkip = (): void => {
     // Nest responds to an HTTP request with the last value, and fails if there is none.
-    if (!isServerSentEvents(call.handler)) subscriber.next(undefined);
+    if (!isServerSentEvents(call.handler)) caller.next(undefined);
   };
-  call.withLock(forward, controller, onSkip).then(
-    () => subscriber.complete(),
-    (error: unknown) => {
-      if (!subscriber.closed) subscriber.error(error);
-    },
-  );
+  call.withLock(forward, controller, onSkip).then(caller.complete, (error: unknown) => {
+    if (!subscriber.closed) caller.error(error);
+  });
 }
 
 function invokeForObservable(call: MethodCall, lock: Lock): Observable<unknown> {

@@ -7,7 +7,7 @@ import { systemRuntime, type Runtime } from '../../common/runtime.js';
 import { HeldLock } from '../../locks/holding/held-lock.js';
 import type { Lock } from '../../locks/lock.js';
 import { isMessageHandler, isResolver } from '../internals/handler-metadata.js';
-import { lacksTeardown, partsOf, watchLastSteps } from '../internals/subscriptions.js';
+import { catchTeardowns, lacksTeardown, partsOf, watchLastSteps } from '../internals/subscriptions.js';
 import { currentDelivery } from '../messages/delivery.js';
 import { warnOfCancellation } from './cancellation-warnings.js';
 import { logger } from '../call-logger.js';
@@ -108,7 +108,7 @@ export class ObservableWork implements Unsubscribable {
     const nextState = this.#state === 'passing' ? 'passing' : 'streaming';
     this.#state = 'passing';
     this.#lastValue = value;
-    this.subscriber.next(value);
+    catchTeardowns(() => this.subscriber.next(value));
     if (this.#state !== 'passing') return;
     // A caller such as `firstValueFrom` unsubscribes because it has its result.
     if (this.subscriber.closed) this.#succeed();
@@ -195,13 +195,8 @@ export class ObservableWork implements Unsubscribable {
     this.#unsubscribeFromSource();
   }
 
-  /** A teardown that throws in a timer or in a listener of the signal would end the process. */
   #unsubscribeFromSource(): void {
-    try {
-      this.#source.unsubscribe();
-    } catch (error) {
-      logger.error(`A teardown of the Observable of ${this.call.instanceName} has failed. ${summaryOf(error)}`);
-    }
+    catchTeardowns(() => this.#source.unsubscribe());
   }
 
   /** The locked Observables to which this one has subscribed. */

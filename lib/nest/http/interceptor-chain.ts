@@ -1,9 +1,9 @@
 import type { CallHandler, ExecutionContext, NestInterceptor } from '@nestjs/common';
 import type { ServerResponse } from 'node:http';
-import { Observable, type Subscriber, type Subscription } from 'rxjs';
+import { Observable, type Observer, type Subscription } from 'rxjs';
 import type { Keeper } from '../../locks/units/keeper.js';
 import { runInUnit, type Unit } from '../../locks/units/unit.js';
-import { lacksTeardown, partsOf, watchLastSteps } from '../internals/subscriptions.js';
+import { catchTeardowns, lacksTeardown, partsOf, toSafeObserver, watchLastSteps } from '../internals/subscriptions.js';
 import { HandlerAttempt } from './handler-attempt.js';
 
 /** A call of the handler, which keeps its lock for the interceptors. */
@@ -97,10 +97,10 @@ export class InterceptorChain {
 
   watch(level: number, next: CallHandler): Observable<unknown> {
     const values = runInUnit(this.unit, () => next.handle());
-    return new Observable((subscriber) => this.#subscribe(level, values, subscriber));
+    return new Observable((subscriber) => this.#subscribe(level, values, toSafeObserver(subscriber)));
   }
 
-  #subscribe(level: number, values: Observable<unknown>, subscriber: Subscriber<unknown>): () => void {
+  #subscribe(level: number, values: Observable<unknown>, subscriber: Observer<unknown>): () => void {
     const isHandler = level === this.handlerLevel;
     this.#attempt?.levelSubscribed(level);
     if (isHandler) this.#attempt = new HandlerAttempt(level);
@@ -118,7 +118,7 @@ export class InterceptorChain {
       next: (value) => {
         attempt()?.levelAnswered(level);
         state = 'passing';
-        runInUnit(this.unit, () => subscriber.next(value));
+        runInUnit(this.unit, subscriber.next, value);
         if (state === 'passing') state = 'waiting';
       },
       error: (error: unknown) => {
@@ -126,14 +126,13 @@ export class InterceptorChain {
         const released = end();
         const fail = (): void => subscriber.error(this.#errorForFilters(error));
         if (level === 0) released!.then(fail, fail);
-        else runInUnit(this.unit, () => subscriber.error(error));
+        else runInUnit(this.unit, subscriber.error, error);
       },
       complete: () => {
         attempt()?.levelAnswered(level);
         const released = end();
-        const fail = (error: unknown): void => subscriber.error(error);
-        if (level === 0) released!.then(() => subscriber.complete(), fail);
-        else runInUnit(this.unit, () => subscriber.complete());
+        if (level === 0) released!.then(subscriber.complete, subscriber.error);
+        else runInUnit(this.unit, subscriber.complete);
       },
     });
     return () => {
@@ -155,7 +154,7 @@ export class InterceptorChain {
     const cancelledBefore = this.#cancelled;
     let isPassedOn = false;
     const unsubscribe = (): void => {
-      source.unsubscribe();
+      catchTeardowns(() => source.unsubscribe());
       isPassedOn = this.#cancelled > cancelledBefore;
     };
     const onError = (): void => void (isPassedOn || this.#attempt?.levelFailed(level));

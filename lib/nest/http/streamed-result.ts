@@ -5,6 +5,7 @@ import { afterPromises } from '../../common/runtime.js';
 import { HeldLock, leaveUndone } from '../../locks/holding/held-lock.js';
 import type { Lock } from '../../locks/lock.js';
 import { isServerSentEvents } from '../internals/handler-metadata.js';
+import { toSafeObserver } from '../internals/subscriptions.js';
 import { warnOfCancellation } from '../calls/cancellation-warnings.js';
 import type { HttpResponse } from './http-response.js';
 import { isStream } from './streams.js';
@@ -87,10 +88,8 @@ export class StreamedResult {
   #startWork(values: Observable<unknown>, subscriber: Subscriber<unknown>): void {
     this.#work = new ObservableWork(this.call, this.lock, subscriber);
     this.#work.start(() => values);
-    this.#endAfterRelease(this.#work.outcome).then(
-      () => subscriber.complete(),
-      (error: unknown) => subscriber.error(error),
-    );
+    const { complete, error } = toSafeObserver(subscriber);
+    this.#endAfterRelease(this.#work.outcome).then(complete, error);
   }
 
   async #endAfterRelease(outcome: Promise<unknown>): Promise<unknown> {
@@ -108,20 +107,21 @@ export class StreamedResult {
     const onLastEvent = (): void => {
       if (!this.call.response!.isDisconnected) this.#sentEvents = 'all';
     };
+    const caller = toSafeObserver(subscriber);
     return events.subscribe({
       next: (event) => {
         if (this.#sentEvents === 'none') this.#sentEvents = 'some';
-        subscriber.next(event);
+        caller.next(event);
         // An interceptor with `take` has all the events that it wants.
         if (subscriber.closed) onLastEvent();
       },
       error: (error: unknown) => {
         if (this.#sentEvents !== 'all') this.#sentEvents = 'failed';
-        subscriber.error(error);
+        caller.error(error);
       },
       complete: () => {
         onLastEvent();
-        subscriber.complete();
+        caller.complete();
       },
     });
   }

@@ -1,4 +1,27 @@
-import { from, Subject, type Subscriber, type Subscription } from 'rxjs';
+import { from, Subject, type Observer, type Subscriber, type Subscription } from 'rxjs';
+import { stackOf } from '../../common/redact.js';
+import { logger } from '../call-logger.js';
+
+/**
+ * Runs a step that can end a subscription, and logs what its teardowns throw, such as a `finalize` of the application.
+ * Nest catches that, but it would end the process in one of our observers, promises or timers.
+ */
+export function catchTeardowns(step: () => void): void {
+  try {
+    step();
+  } catch (error) {
+    logger.error(`A teardown of an Observable has failed. ${stackOf(error)}`);
+  }
+}
+
+/** Passes each notification on through `catchTeardowns`. */
+export function toSafeObserver(subscriber: Observer<unknown>): Observer<unknown> {
+  return {
+    next: (value) => catchTeardowns(() => subscriber.next(value)),
+    error: (error: unknown) => catchTeardowns(() => subscriber.error(error)),
+    complete: () => catchTeardowns(() => subscriber.complete()),
+  };
+}
 
 /** The private list of a subscription of rxjs 7. Before 7.5.5, its name is `_teardowns`. */
 interface TeardownList {

@@ -107,6 +107,23 @@ describe.each(PLATFORMS.flatMap((platform) => FORMS.map((form) => ({ platform, f
       expect(await isDone()).toBe(!fails);
     });
 
+    it.each([
+      ['answers', undefined],
+      ['fails', () => Promise.reject(new Error('Declined.'))],
+    ])('is released without an uncaught error if a `finalize` throws after the method %s', async (_, work) => {
+      const uncaught = (rx.config.onUnhandledError = jest.fn());
+      try {
+        const interceptors = [piping(rx.identity), piping(rx.finalize(failsFirst()))];
+        const { post, isDone } = await startIntercepted({ ...route, interceptors, ...(work && { work }) });
+        expect(await post()).toMatch(work ? /^500/ : '201 paid');
+        await isDone();
+        await new Promise((resolve) => setTimeout(resolve));
+        expect(uncaught).not.toHaveBeenCalled();
+      } finally {
+        rx.config.onUnhandledError = null;
+      }
+    });
+
     it('is acquired again when an interceptor retries a failed method', async () => {
       const setup = { ...route, interceptors: [piping(rx.retry(1))], work: failsFirst() };
       const { post, seen } = await startIntercepted(setup);
