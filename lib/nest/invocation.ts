@@ -31,6 +31,11 @@ export function invokerOf({ prototype, name }: LockedMethod): Invoker | undefine
   return isOfMethod ? call.invoker : undefined;
 }
 
+/** Whether a `@Timeout` method has started the running code. */
+export function isInTimeout(): boolean {
+  return findUnit(Invocation)?.invoker === 'timeout';
+}
+
 /** Further calls of the invoked method that `work` makes are the application's own. */
 export function runOutsideOfInvocation<T>(work: () => T): T {
   return runOutsideOf(findUnit(Invocation), work);

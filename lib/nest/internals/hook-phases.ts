@@ -21,11 +21,9 @@ const HOOKS = {
 type Hook = keyof typeof HOOKS;
 
 /** What happens before and after one hook of all modules. */
-export interface Phase {
+interface Phase {
   before(signal: string | undefined): unknown;
   after?(signal: string | undefined): unknown;
-  /** Runs the whole phase, and can give it an async context. */
-  around?<T>(runPhase: () => T): T;
   /** Called in place of `after` if the hook fails. Nest then calls no further hook. */
   failed?(error: unknown): unknown;
 }
@@ -68,12 +66,7 @@ export class HookPhases {
     return this.loggedEffects.has(UNORDERED_START);
   }
 
-  run<T>(hook: Hook, callHooks: () => Promise<T>, signal: string | undefined): Promise<T> {
-    const runPhase = (): Promise<T> => this.runPhase(hook, callHooks, signal);
-    return this.phases[hook].around?.(runPhase) ?? runPhase();
-  }
-
-  private async runPhase<T>(hook: Hook, callHooks: () => Promise<T>, signal: string | undefined): Promise<T> {
+  async run<T>(hook: Hook, callHooks: () => Promise<T>, signal: string | undefined): Promise<T> {
     await this.phases[hook].before(signal);
     this.open.push(hook);
     const result = await callHooks()

@@ -8,7 +8,7 @@ import { patchEventStreams } from '../internals/event-streams.js';
 import { mapResolverErrors } from '../internals/graphql-resolvers.js';
 import { isServerSentEvents } from '../internals/handler-metadata.js';
 import { HOOK_ORDER_CHECK } from '../internals/hook-order-check.js';
-import { HookPhases, type Phase } from '../internals/hook-phases.js';
+import { HookPhases } from '../internals/hook-phases.js';
 import { wrapProcessors } from '../internals/queue-workers.js';
 import { SchedulerObserver } from '../internals/scheduler.js';
 import { checkInternals } from '../internals/startup-check.js';
@@ -46,13 +46,10 @@ export class LockHooksModule {
   ) {
     const closeCalls = new CloseCalls(shutdown);
     const { unhandledRefusals } = shutdown;
-    const startup: Pick<Phase, 'around' | 'failed'> = {
-      around: (runPhase) => unhandledRefusals.runStartupHooks(runPhase),
-      failed: (error) => unhandledRefusals.startFailed(error),
-    };
+    const failed = (error: unknown): void => unhandledRefusals.startFailed(error);
     this.phases = new HookPhases(modules, {
       onModuleInit: {
-        ...startup,
+        failed,
         before: () => {
           scheduler.observe({ isLate: this.phases.isStartUnordered });
           readyModules.start(loader);
@@ -67,7 +64,7 @@ export class LockHooksModule {
         },
       },
       onApplicationBootstrap: {
-        ...startup,
+        failed,
         before: () => scheduler.checkDiscovery(),
         after: () => {
           shutdown.setStartingUp(false);

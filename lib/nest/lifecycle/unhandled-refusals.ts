@@ -13,10 +13,10 @@ import { patch } from '../../common/patch.js';
 import { stackOf } from '../../common/redact.js';
 import { setImmediate } from '../../common/runtime.js';
 import { UnawaitedCallError } from '../../fencing/transactions/nesting.js';
-import { findTickScope } from '../../jobs/job.js';
-import { findUnit, runInUnit, type Unit } from '../../locks/units/unit.js';
+import { currentUnits } from '../../locks/units/unit.js';
 import { onExpressRequest } from '../internals/express-requests.js';
 import type { NestServer } from '../internals/microservices.js';
+import { isInTimeout } from '../invocation.js';
 import { createLogger } from '../logger.js';
 import { Applications } from './process-wide.js';
 import { rejectionListener, type RejectionHandler } from './rejection-listener.js';
@@ -41,18 +41,13 @@ errorObservers.add((error) => {
 
 /** Another application of the process may serve already, and must not hide these errors. */
 const failuresOfStarts = new WeakSet<object>();
-/** The startup hooks of an application without a server. */
-class StartupUnit implements Unit {
-  readonly isOpen = false;
-}
 
 /**
  * Logs a refusal or a lost lock that nobody handles, once the application serves. Before that, and in the code of a
- * script, the process must end, because its connections would keep it alive with nothing to do.
+ * script or a loop without a server, the process must end, because its connections would keep it alive with nothing to do.
  */
 export class UnhandledRefusals implements RejectionHandler {
   #hasStarted = false;
-  #hasMicroservice = false;
   /** Stays true in a shutdown, which refuses calls after the server has closed. */
   #hasListened = false;
   /** Code can hold an error for any time before it throws it again, so each one counts until it is collected. */
@@ -64,7 +59,6 @@ export class UnhandledRefusals implements RejectionHandler {
   constructor(private readonly http: HttpAdapterHost) {}
 
   watchMicroservice(server: NestServer): void {
-    this.#hasMicroservice = true;
     patch(server, 'listen', (listen, ...args) => {
       this.#hasListened = true;
       return listen(...args);
@@ -78,15 +72,6 @@ export class UnhandledRefusals implements RejectionHandler {
     server?.once?.('listening', () => (this.#hasListened = true));
     // The application can call only `init()`, and pass Express to servers of its own.
     onExpressRequest(this.http.httpAdapter, () => (this.#hasListened = true));
-  }
-
-  /**
-   * An application without a server can be a worker or a script. What its hooks start, such as a consumer or a timer,
-   * serves. What the caller of `createApplicationContext()` does next is the script.
-   */
-  runStartupHooks<T>(callHooks: () => T): T {
-    const hasServer = this.#hasMicroservice || Boolean(this.http.httpAdapter);
-    return hasServer ? callHooks() : runInUnit(new StartupUnit(), callHooks);
   }
 
   applicationStarted(): void {
@@ -122,7 +107,9 @@ export class UnhandledRefusals implements RejectionHandler {
 
   get #serves(): boolean {
     if (!this.#hasStarted) return false;
-    return this.#hasListened || findUnit(StartupUnit) !== undefined || findTickScope() !== undefined;
+    // These have a source that goes on. Other code, such as a loop, may have been all that the process does.
+    const isHandled = currentUnits().some((unit) => unit.isScheduled || unit.waitsByDefault !== undefined);
+    return this.#hasListened || isHandled || isInTimeout();
   }
 }
 

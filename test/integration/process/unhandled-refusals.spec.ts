@@ -21,13 +21,13 @@ describe('An error that nobody handles', () => {
     ['server', 'nested write after a rollback', 'LockOptionsError'],
     ['server of its own', 'refusal', 'LockBusyError'],
     ['microservice', 'refusal', 'LockBusyError'],
-    ['worker', 'refusal', 'LockBusyError'],
   ])('is logged in a %s: %s', async (kind, failure, name) => {
     expect(await run([kind, failure])).toMatchObject({ code: 0, lines: [`logged ${name}`, 'alive'] });
   });
 
   it.each([
     ['script', 'refusal', 'LockBusyError'],
+    ['worker', 'refusal', 'LockBusyError'],
     ['startup hook', 'refusal', 'LockBusyError'],
     ['startup hook of a second server', 'refusal', 'LockBusyError'],
     ['step before listen()', 'refusal', 'LockBusyError'],

@@ -1,13 +1,15 @@
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Logger, type INestApplicationContext } from '@nestjs/common';
+import { EventEmitter2, EventEmitterModule, OnEvent } from '@nestjs/event-emitter';
 import { Server } from '@nestjs/microservices';
-import { Interval, ScheduleModule } from '@nestjs/schedule';
+import { Interval, ScheduleModule, Timeout } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import { DistributedLockModule, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
 import { AsyncResource } from 'node:async_hooks';
 import { EventEmitter } from 'node:events';
 import { setImmediate } from 'node:timers/promises';
 import { config as rxjsConfig } from 'rxjs';
+import { runQueueJob } from '../../../../lib/nest/calls/handler-unit.js';
 import { onTestFinished } from '../../../support/on-test-finished.js';
 
 /** Has the listeners of the process, apart from those of Jest. */
@@ -79,11 +81,12 @@ describe('A refusal that nobody handles', () => {
     expect(isPassedOn(await refusalOf(app))).toBe(false);
   });
 
-  it('ends a script, but not in the work that a startup hook has begun', async () => {
+  it('ends a process without a server, also in the work that a startup hook has begun', async () => {
     let inHook!: typeof isPassedOn;
     const app = await closedLater(await compile(() => (inHook = AsyncResource.bind(isPassedOn)))).init();
     const refusal = await refusalOf(app);
-    expect([inHook(refusal), isPassedOn(refusal)]).toEqual([false, true]);
+    expect(inHook(refusal)).toBe(true);
+    expect(isPassedOn(await refusalOf(app))).toBe(true);
   });
 
   it('does not end an application that never listens, if a scheduled run has made the call', async () => {
@@ -102,6 +105,34 @@ describe('A refusal that nobody handles', () => {
     const [inRun, refusal] = [await ran, await refusalOf(app)];
     expect([inRun(refusal), isPassedOn(refusal)]).toEqual([false, true]);
   });
+
+  it.each(['listener', 'queue job', '@Timeout method'])(
+    'does not end a process without a server in a %s',
+    async (place) => {
+      const { promise: ran, resolve } = Promise.withResolvers<typeof isPassedOn>();
+      const bind = (): void => resolve(AsyncResource.bind(isPassedOn));
+      class Handlers {
+        @OnEvent('listener')
+        listen(): void {
+          bind();
+        }
+
+        @Timeout(1)
+        start(): void {
+          if (place === '@Timeout method') bind();
+        }
+      }
+      const locks = DistributedLockModule.forRoot({ store: await busyStore() });
+      const imports = [ScheduleModule.forRoot(), EventEmitterModule.forRoot(), locks];
+      const app = await closedLater(
+        await Test.createTestingModule({ imports, providers: [Handlers] }).compile(),
+      ).init();
+      app.get(EventEmitter2).emit(place);
+      if (place === 'queue job') await runQueueJob(bind);
+      const [inHandler, refusal] = [await ran, await refusalOf(app)];
+      expect([inHandler(refusal), isPassedOn(refusal)]).toEqual([false, true]);
+    },
+  );
 
   it('ends an application that has not finished its start', async () => {
     let wasPassedOn: boolean | undefined;
