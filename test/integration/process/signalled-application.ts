@@ -1,6 +1,7 @@
 import 'reflect-metadata';
 import { Controller, Get, Injectable, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
+import { EventEmitter2, EventEmitterModule, OnEvent } from '@nestjs/event-emitter';
 import { CurrentLock, DistributedLockModule, LockManager, WithLock, type Lock } from 'nestjs-fenced-lock';
 import { once } from 'node:events';
 import { writeSync } from 'node:fs';
@@ -22,6 +23,13 @@ class Billing {
     await (has('slow') ? once(lock!.signal, 'abort') : mayEnd);
     say('ended');
     return 'billed';
+  }
+
+  @OnEvent('order')
+  async onOrder(): Promise<void> {
+    await this.bill();
+    await setTimeout(100);
+    await this.bill();
   }
 
   onModuleDestroy(): void {
@@ -48,12 +56,27 @@ class Routes {
   }
 }
 
+async function migrate(locks: LockManager): Promise<object> {
+  if (!has('migration')) return {};
+  process.send!('no address yet');
+  await locks.withLock(`${prefix}:billing`, async () => {
+    say('begun');
+    await mayEnd;
+    await locks.withLock(`${prefix}:table`, () => say('ended'));
+  });
+  // The rest of the start takes longer than the shutdown.
+  return setTimeout(60_000, {});
+}
+
 async function start() {
   const shutdownTimeout = has('slow') ? '2s' : '1m';
   @Module({
-    imports: [DistributedLockModule.forRoot({ nodes: [url], nodeTimeout: '20s', shutdownTimeout })],
+    imports: [
+      DistributedLockModule.forRoot({ nodes: [url], nodeTimeout: '20s', shutdownTimeout }),
+      EventEmitterModule.forRoot(),
+    ],
     controllers: [Routes],
-    providers: [Billing],
+    providers: [Billing, { provide: 'migration', useFactory: migrate, inject: [LockManager] }],
   })
   class AppModule {}
   const logger = { log: say, warn: say, error: say };
@@ -81,6 +104,7 @@ if (has('leader')) {
 const bill = (): Promise<unknown> => app.get(Billing).bill();
 if (has('call')) void bill();
 if (has('waiting call')) void bill();
+if (has('listener')) app.get(EventEmitter2).emit('order');
 if (has('loop')) {
   void (async () => {
     for (;;) await bill();

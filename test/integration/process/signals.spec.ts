@@ -81,6 +81,20 @@ describe('Without shutdown hooks, a signal', () => {
     expect(await app.child.exited).toEqual({ code: null, signal: 'SIGTERM' });
   });
 
+  it('lets the factory of a provider end its locked work', async () => {
+    const app = await interrupt(['migration']);
+    app.endWork();
+    expect(await app.child.exited).toEqual({ code: null, signal: 'SIGTERM' });
+    expect([app.steps(), await app.isLocked('billing')]).toEqual([['begun', 'ended'], false]);
+  });
+
+  it('lets a listener that has begun take its further locks', async () => {
+    const app = await interrupt(['listener']);
+    app.endWork();
+    expect(await app.child.exited).toEqual({ code: null, signal: 'SIGTERM' });
+    expect(app.steps()).toEqual(['begun', 'ended', 'begun', 'ended']);
+  });
+
   it('lets a polling loop begin no further call', async () => {
     const app = await interrupt(['loop']);
     app.endWork();

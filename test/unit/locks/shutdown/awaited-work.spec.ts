@@ -60,6 +60,20 @@ describe('A shutdown with work that the application waits for', () => {
     expect(shutdown.hasUnfinishedUnits).toBe(false);
   });
 
+  it('waits for no listener whose refusal it keeps back', async () => {
+    const { locks, memory, runtime } = manualLocks();
+    const { shutdown } = locks.context;
+    await memory.acquire('taken', 'another instance', 60_000);
+    shutdown.setStartingUp(true);
+    watch(runInUnit({ isOpen: true, waitsByDefault: true }, () => locks.acquire('taken')));
+    await runtime.advance(1);
+    shutdown.finishWithin(7000);
+    void shutdown.begin(7000).then(() => shutdown.drain());
+    expect(shutdown.hasUnfinishedUnits).toBe(true);
+    await runtime.advance(1);
+    expect(shutdown.hasUnfinishedUnits).toBe(false);
+  });
+
   it('does not spare the work of a request that has ended', async () => {
     const { runtime, locks } = manualLocks();
     surround(locks.context.shutdown, { awaitedAs: 'request', isOpen: false });

@@ -243,6 +243,16 @@ describe('The end of a transaction', () => {
     expect([await locks.withLock('a', ran), await locks.isLocked('a')]).toEqual(['ran', false]);
   });
 
+  it('gets further locks in a shutdown once it keeps a key, unlike one that has none', async () => {
+    const { call, locks, other, tx } = start();
+    await call([tx], 'a');
+    const closed = locks.shutdown();
+    expect(await call([tx], 'b')).toBe('ran');
+    await expect(call([other], 'c')).rejects.toMatchObject({ code: 'LOCK_SHUTDOWN' });
+    await tx.commit();
+    await closed;
+  });
+
   it('leaves nothing that a shutdown waits for', async () => {
     const { call, locks, runtime, tx } = start();
     await call([tx], 'a');
