@@ -16,7 +16,7 @@ export interface LockedWork {
    * @param waitsForAllRequests whether requests without a lock may finish too
    */
   finish(waitsForAllRequests: boolean): Promise<void>;
-  /** Called if the process exits after other code has handled a signal. */
+  /** Called if other code ends the process after a signal, or after the end of its parent. */
   processExits(): void;
 }
 
@@ -24,6 +24,7 @@ export interface LockedWork {
 class SignalListener {
   readonly #applications = new Applications<LockedWork>();
   #isFinishing = false;
+  #hasGotSignal = false;
 
   add(application: LockedWork): void {
     this.#applications.add(application);
@@ -35,6 +36,7 @@ class SignalListener {
     this.#applications.delete(application);
     if (this.#isFinishing) return;
     const others = this.#applications.all;
+    if (others.length === 0) process.off('exit', this.#onExit);
     if (others.length === 0) this.#stopListening();
     else if (signal !== undefined && others.some(({ hasTasks }) => hasTasks)) this.listen();
   }
@@ -48,6 +50,8 @@ class SignalListener {
     for (const signal of SIGNALS) {
       if (!process.listeners(signal).includes(this.#onSignal)) process.prependListener(signal, this.#onSignal);
     }
+    // Node ends a worker of `node:cluster` together with its primary, also without a signal.
+    if (process.connected) this.#watchExit();
   }
 
   /** Counts the listeners that the process would have without this package. */
@@ -57,6 +61,8 @@ class SignalListener {
 
   readonly #onSignal = (signal: NodeJS.Signals): void => {
     if (this.#isFinishing) return;
+    this.#hasGotSignal = true;
+    this.#watchExit();
     const others = this.countOthers(signal);
     // Without this listener, the signal would not cut off the open requests of PID 1.
     const isBusy = isInitProcess || this.#applications.all.some(({ hasTasks }) => hasTasks);
@@ -64,11 +70,15 @@ class SignalListener {
     // The other listeners come next, and some of them only act if they are alone.
     process.off(signal, this.#onSignal);
     if (others === 0) this.#endProcess(signal);
-    // A logger can flush its buffer in its own listener, so the warning has to come first.
-    process.off('exit', this.#onExit).prependListener('exit', this.#onExit);
   };
 
+  /** A logger can flush its buffer in its own listener, so the warning has to come first. */
+  #watchExit(): void {
+    process.off('exit', this.#onExit).prependListener('exit', this.#onExit);
+  }
+
   readonly #onExit = (): void => {
+    if (!this.#hasGotSignal && process.connected) return;
     for (const application of this.#applications.all) application.processExits();
   };
 
@@ -92,10 +102,10 @@ class SignalListener {
 
   #stopListening(): void {
     for (const signal of SIGNALS) process.off(signal, this.#onSignal);
-    process.off('exit', this.#onExit);
   }
 
   #endProcess(signal: NodeJS.Signals): void {
+    process.off('exit', this.#onExit);
     try {
       process.kill(process.pid, signal);
     } finally {

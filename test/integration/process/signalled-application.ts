@@ -3,6 +3,7 @@ import { Controller, Get, Injectable, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { EventEmitter2, EventEmitterModule, OnEvent } from '@nestjs/event-emitter';
 import { CurrentLock, DistributedLockModule, LockManager, WithLock, type Lock } from 'nestjs-fenced-lock';
+import cluster from 'node:cluster';
 import { once } from 'node:events';
 import { writeSync } from 'node:fs';
 import { createRequire } from 'node:module';
@@ -83,6 +84,12 @@ async function start() {
   const app = await NestFactory.create(AppModule, { logger });
   await app.listen(0, '127.0.0.1');
   return app;
+}
+
+if (has('cluster') && cluster.isPrimary) {
+  const worker = cluster.fork().on('message', (address: string) => process.send!(address));
+  void mayEnd.then(() => worker.process.kill('SIGTERM'));
+  await new Promise(() => undefined);
 }
 
 const app = await start();

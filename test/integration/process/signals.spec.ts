@@ -152,6 +152,20 @@ describe('Without shutdown hooks, a signal', () => {
     expect(/exits after a signal.*billing/.test(app.child.output)).toBe(isCutOff);
   });
 
+  it.each([false, true])(
+    'is logged if it ends the primary of a working cluster (the worker has one too: %s)',
+    async (both) => {
+      const app = await start('cluster', 'call');
+      await app.child.waitForOutput('begun');
+      if (both) {
+        app.endWork();
+        await app.child.waitForOutput(WAITING);
+      }
+      app.signal('SIGTERM');
+      await eventually(() => expect(app.child.output).toMatch(/exits together with its parent.*billing/));
+    },
+  );
+
   it.each([
     ['signal-exit', ['begun', 'ended', 'cleanup']],
     ['second application', ['begun', 'ended']],
