@@ -1,6 +1,6 @@
 import { roleOf } from '../method-role.js';
 import { callDirectly } from './direct-call.js';
-import { runQueueJob } from './handler-unit.js';
+import { runQueueJob } from './queue-job-unit.js';
 import type { Caller, MethodCall } from './method-call.js';
 import { failJob } from './queue-call.js';
 

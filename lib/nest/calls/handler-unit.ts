@@ -4,7 +4,7 @@ import { isInspectable, readValue } from '../../common/passive-reading.js';
 import { findInArguments } from '../../fencing/observed-transactions.js';
 import type { LockSettings } from '../../locks/lock.options.js';
 import type { ObservedKeeper } from '../../locks/units/keeper.js';
-import { findUnit, runInUnit, type Unit } from '../../locks/units/unit.js';
+import { runInUnit, type Unit } from '../../locks/units/unit.js';
 
 type Traits = Pick<Unit, 'waitsByDefault' | 'canBeAwaitedByParent' | 'callRefused' | 'callAbandoned'>;
 
@@ -60,19 +60,6 @@ export class HandlerUnit implements Unit {
     const args = this.#args ?? [];
     return findInArguments([...args, ...args.flatMap(fieldsOf)]);
   }
-}
-
-/** Its calls wait for their keys, because most jobs have only one attempt. When Nest closes a worker, it waits for its jobs. */
-class QueueJobUnit extends HandlerUnit {
-  readonly awaitedAs = 'job';
-}
-
-export function runQueueJob<T>(process: () => T): Promise<Awaited<T>> {
-  return new QueueJobUnit().run(() => Promise.try(process));
-}
-
-export function isInQueueJob(): boolean {
-  return findUnit(QueueJobUnit)?.isOpen === true;
 }
 
 function fieldsOf(value: unknown): unknown[] {

@@ -1,5 +1,6 @@
 import { Backoff } from '../../common/backoff.js';
 import { systemRuntime } from '../../common/runtime.js';
+import type { WithJobClass } from '../internals/awaited-jobs.js';
 
 /** The parts of a job of BullMQ that are used here. The package is optional, so it isn't imported. */
 export interface QueueJob {
@@ -9,7 +10,9 @@ export interface QueueJob {
   /** Unlike `attemptsStarted`, it does not count the starts that were postponed. */
   readonly attemptsMade: number;
   /** The worker that has the job. */
-  readonly queue?: { readonly opts?: { readonly maxStartedAttempts?: number } };
+  readonly queue?: WithJobClass & {
+    readonly opts?: { readonly maxStartedAttempts?: number; readonly maxStalledCount?: number };
+  };
   moveToDelayed(timestamp: number, token: string): Promise<void>;
   /** Ends the delay. Rejects if the job is not delayed. */
   promote?(): Promise<void>;

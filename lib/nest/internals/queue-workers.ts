@@ -139,10 +139,13 @@ interface BullExplorer {
 }
 
 /** Makes each worker run its jobs through `run`. Must be called before `onModuleInit` of `@nestjs/bullmq`. */
-export function wrapProcessors(modules: Iterable<NestModule>, run: (process: () => unknown) => unknown): void {
+export function wrapProcessors(
+  modules: Iterable<NestModule>,
+  run: (process: () => unknown, job: unknown) => unknown,
+): void {
   // A Proxy keeps `length`, by which BullMQ decides whether the processor gets a signal.
   const wrap = (processor: Processor): Processor =>
-    new Proxy(processor, { apply: (...call) => run(() => Reflect.apply(...call)) });
+    new Proxy(processor, { apply: (target, self, args) => run(() => Reflect.apply(target, self, args), args[0]) });
   for (const explorer of instancesOf([...modules].filter(isBullMqModule)).filter(isBullExplorer)) {
     const service = explorer.processorDecoratorService;
     onWorker(explorer, watchAwaitedJobs);

@@ -1,7 +1,7 @@
 import { Inject, Module, type FactoryProvider } from '@nestjs/common';
 import { HttpAdapterHost, LazyModuleLoader, ModulesContainer } from '@nestjs/core';
 import { observeHandlers } from '../calls/observe-handlers.js';
-import { runQueueJob } from '../calls/handler-unit.js';
+import { runQueueJob } from '../calls/queue-job-unit.js';
 import { toEventStreamError, toGraphQLError } from '../errors/application-filters.js';
 import { hasControllerMethod } from '../internals/container.js';
 import { patchEventStreams } from '../internals/event-streams.js';

@@ -6,7 +6,7 @@ import { DistributedLockModule, LockManager, MemoryStore, WithLock } from 'nestj
 import { once } from 'node:events';
 import type { Server as HttpServer } from 'node:http';
 import { connect, type AddressInfo } from 'node:net';
-import { runQueueJob } from '../../../../lib/nest/calls/handler-unit.js';
+import { runQueueJob } from '../../../../lib/nest/calls/queue-job-unit.js';
 import { ApplicationShutdown } from '../../../../lib/nest/lifecycle/application-shutdown.js';
 import { QueuePauses } from '../../../../lib/nest/lifecycle/queue-pauses.js';
 import { signalListener } from '../../../../lib/nest/lifecycle/signal-listener.js';
