@@ -12,7 +12,6 @@ import type { CallTracer, LockEventReporter } from './lock-events.js';
 import type { LockLog, LockWarnings } from './lock-warnings.js';
 import type { LockSettings } from './lock.options.js';
 import type { Shutdown } from './shutdown/shutdown.js';
-import type { DefaultWaits } from './units/default-wait.js';
 import type { Keepers } from './units/keepers.js';
 
 /** What all calls of a manager share. */
@@ -28,7 +27,6 @@ export interface LockCallContext {
   readonly completedWork: CompletedWork;
   readonly leaseCheck: LeaseCheck;
   readonly waiters: Waiters;
-  readonly defaultWaits: DefaultWaits;
   readonly semaphores: Semaphores;
   readonly shutdown: Shutdown;
   readonly reporter: LockEventReporter;

@@ -4,6 +4,9 @@ import type { LockedMethod } from './locked-method.js';
 /** `emit` and `emitAsync` are the methods of the event emitter, and `timeout` is the scheduler for a `@Timeout` method. */
 export type Invoker = 'emit' | 'emitAsync' | 'timeout' | 'client';
 
+/** `owner` is an instance, or the prototype of its class. */
+type InvokedMethod = { readonly owner: object; readonly name: string | symbol };
+
 /**
  * Says who has called a method of the application, which the method itself can't tell. A unit carries that fact through
  * other decorators that await something.
@@ -13,27 +16,27 @@ class Invocation implements Unit {
 
   constructor(
     readonly invoker: Invoker,
-    readonly instance: object,
-    readonly name: string | symbol,
+    readonly method: InvokedMethod | undefined,
   ) {}
 }
 
-/** @param instance or the prototype of its class */
-export function runAsInvoked<T>(invoker: Invoker, instance: object, name: string | symbol, call: () => T): T {
-  return runInUnit(new Invocation(invoker, instance, name), call);
+/** @param method is undefined for an event, whose listeners the emitter can call later */
+export function runAsInvoked<T>(invoker: Invoker, method: InvokedMethod | undefined, call: () => T): T {
+  return runInUnit(new Invocation(invoker, method), call);
 }
 
 /** Returns undefined if other code has called the method. */
 export function invokerOf({ prototype, name }: LockedMethod): Invoker | undefined {
-  const call = findUnit(Invocation);
-  if (call?.name !== name) return undefined;
-  const isOfMethod = call.instance === prototype || Object.prototype.isPrototypeOf.call(prototype, call.instance);
-  return isOfMethod ? call.invoker : undefined;
+  const { invoker, method } = findUnit(Invocation) ?? {};
+  if (method?.name !== name) return undefined;
+  return method.owner === prototype || Object.prototype.isPrototypeOf.call(prototype, method.owner)
+    ? invoker
+    : undefined;
 }
 
-/** Whether a `@Timeout` method has started the running code. */
-export function isInTimeout(): boolean {
-  return findUnit(Invocation)?.invoker === 'timeout';
+/** Returns who has started the running code, for whichever method. */
+export function findInvoker(): Invoker | undefined {
+  return findUnit(Invocation)?.invoker;
 }
 
 /** Further calls of the invoked method that `work` makes are the application's own. */

@@ -54,9 +54,7 @@ export class StoreClient {
     const { keys, ttlMs, mode } = renewal.lock;
     if (!this.#batch || !this.store.renewMany || keys.length > 1 || mode === 'shared')
       return this.#renewSingle(renewal);
-    const sameTtl = this.#batch.get(ttlMs);
-    if (sameTtl) sameTtl.push(renewal);
-    else this.#batch.set(ttlMs, [renewal]);
+    this.#batch.getOrInsertComputed(ttlMs, () => []).push(renewal);
   }
 
   /** Renews outside of any batch. Returns whether all keys were still held by this lock. */

@@ -1,13 +1,11 @@
 import { AsyncResource } from 'node:async_hooks';
 import { LockBusyError, LockShutdownError, type LockError } from '../../common/errors.js';
-import type { Runtime } from '../../common/runtime.js';
 import type { Keys } from '../acquiring/acquirer.js';
-import type { Waiters } from '../acquiring/waiters.js';
 import type { HeldLock } from '../holding/held-lock.js';
 import { isReleased } from '../holding/reentrancy.js';
+import type { LockCallContext } from '../lock-call-context.js';
 import type { LockSettings } from '../lock.options.js';
 import { isOpen } from './keeper.js';
-import type { Keepers } from './keepers.js';
 import { findScope } from './lock-scope.js';
 import { currentUnits, type Unit, type Units } from './unit.js';
 
@@ -22,18 +20,8 @@ export function waitsByDefault({ hasOwnWait }: LockSettings, handler = findHandl
   return handler?.waitsByDefault === true && !hasOwnWait;
 }
 
-/** What the calls of one manager need to tell whether their caller holds something. */
-export class DefaultWaits {
-  /** The locks that handlers have taken. No unit shows who has one from `acquire`. */
-  readonly handlerOfLock = new WeakMap<HeldLock, Unit>();
-
-  constructor(
-    readonly runtime: Runtime,
-    readonly waiters: Pick<Waiters, 'lastFailureOf'>,
-    readonly heldLocks: Iterable<HeldLock>,
-    readonly keepers: Pick<Keepers, 'findAround' | 'hasKept'>,
-  ) {}
-}
+/** The locks that handlers have taken. No unit shows who has one from `acquire`. */
+const handlerOfLock = new WeakMap<HeldLock, Unit>();
 
 /**
  * A call for a lock that a handler makes. If nobody would repeat it, it waits without a limit. But a caller that holds a
@@ -46,7 +34,7 @@ export class HandlerCall {
 
   /** @param stop ends the wait of the call with this error */
   constructor(
-    private readonly waits: DefaultWaits,
+    private readonly context: LockCallContext,
     private readonly handler: Unit,
     private readonly keys: Keys,
     given: LockSettings,
@@ -61,7 +49,7 @@ export class HandlerCall {
 
   granted(lock: HeldLock): void {
     this.#cancelTimer?.();
-    this.waits.handlerOfLock.set(lock, this.handler);
+    handlerOfLock.set(lock, this.handler);
   }
 
   refused(error: unknown): void {
@@ -74,7 +62,7 @@ export class HandlerCall {
   }
 
   #withoutLimit(given: LockSettings): LockSettings {
-    const { clock, timers } = this.waits.runtime;
+    const { clock, timers } = this.context.runtime;
     const startedAt = clock.monotonic();
     // The `wait` of the module is meant to make calls wait longer, so it never shortens this one.
     const limitMs = Math.max(given.ttlMs, given.waitMs);
@@ -90,22 +78,22 @@ export class HandlerCall {
   }
 
   #isCallerHolding(startedAt: number): boolean {
-    const { waits, handler } = this;
+    const { handler } = this;
+    const { keepers, shutdown } = this.context;
     // A leader keeps its key anyway, so nobody waits for the end of its work.
     if (findScope(({ handle, lock }) => !lock.isElection && !isReleased(handle) && !handle.loss)) return true;
     const mayBelongToCaller = (lock: HeldLock): boolean =>
-      lock.heldSince.monotonic <= startedAt &&
-      (handler.canBeAwaitedByParent || waits.handlerOfLock.get(lock) === handler);
+      lock.heldSince.monotonic <= startedAt && (handler.canBeAwaitedByParent || handlerOfLock.get(lock) === handler);
     // No unit shows who has a lock from `acquire`, or one that a keeper in an argument has.
-    const isUnseen = (lock: HeldLock): boolean => !lock.hasScope || waits.keepers.hasKept(lock);
-    const unseen = [...waits.heldLocks].filter((lock) => isUnseen(lock) && !lock.isElection && !lock.loss);
+    const isUnseen = (lock: HeldLock): boolean => !lock.hasScope || keepers.hasKept(lock);
+    const unseen = [...shutdown.heldLocks].filter((lock) => isUnseen(lock) && !lock.isElection && !lock.loss);
     if (unseen.some(mayBelongToCaller)) return true;
     const passed = handler.findPassedKeepers?.() ?? [];
-    return passed.some(isOpen) || waits.keepers.findAround(currentUnits(), this.settings).length > 0;
+    return passed.some(isOpen) || keepers.findAround(currentUnits(), this.settings).length > 0;
   }
 
   #timeOut(waitedMs: number): void {
-    const failure = this.keys.map((key) => this.waits.waiters.lastFailureOf(key)).find(Boolean);
+    const failure = this.keys.map((key) => this.context.waiters.lastFailureOf(key)).find(Boolean);
     this.#timeout = failure?.error(waitedMs) ?? new LockBusyError(this.keys[0], undefined, waitedMs);
     this.stop(this.#timeout);
   }

@@ -33,9 +33,9 @@ export interface Unit {
   /** Whether the code that has started it may be waiting for it. */
   readonly canBeAwaitedByParent?: boolean;
   /** Called when one of its calls has not got its lock. */
-  callRefused?(error: unknown, settings: LockSettings): void;
+  readonly callRefused?: ((error: unknown, settings: LockSettings) => void) | undefined;
   /** Called if the process will probably exit before one of its calls gets this error. */
-  callAbandoned?(error: LockShutdownError): void;
+  readonly callAbandoned?: ((error: LockShutdownError) => void) | undefined;
 
   // What a shutdown does with it.
 

@@ -12,22 +12,14 @@ import { processorCallerOf } from './queue-call.js';
 const callers = new WeakMap<LockedMethod, Caller>();
 
 export function callerOf(method: LockedMethod, instance: unknown, args: readonly unknown[]): Caller {
-  const caller = callerByDecorators(method, instance);
+  // This decides at the first call, because the decorators above `@WithLock` run after it.
+  const caller = callers.getOrInsertComputed(method, () => findCaller(method, instance));
   if (caller !== directCaller || !instance) return caller;
   // These decorators are on the class, which may have inherited the method.
   const { name, onBusy } = method;
   if (name === 'handle' && isEventsHandler(instance.constructor)) return eventBusCaller;
   const isProcessor = onBusy === 'postpone' || (name === 'process' && isQueueProcessor(instance));
   return isProcessor ? processorCallerOf(method, instance, args[0]) : caller;
-}
-
-/** Decides at the first call, because the decorators above `@WithLock` run after it. */
-function callerByDecorators(method: LockedMethod, instance: unknown): Caller {
-  const known = callers.get(method);
-  if (known) return known;
-  const caller = findCaller(method, instance);
-  callers.set(method, caller);
-  return caller;
 }
 
 function findCaller({ prototype, name }: LockedMethod, instance: unknown): Caller {

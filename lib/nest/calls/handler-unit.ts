@@ -1,8 +1,6 @@
 import { isPromise } from 'node:util/types';
-import type { LockShutdownError } from '../../common/errors.js';
 import { isInspectable, readValue } from '../../common/passive-reading.js';
 import { findInArguments } from '../../fencing/observed-transactions.js';
-import type { LockSettings } from '../../locks/lock.options.js';
 import type { ObservedKeeper } from '../../locks/units/keeper.js';
 import { runInUnit, type Unit } from '../../locks/units/unit.js';
 
@@ -13,17 +11,16 @@ type Traits = Pick<Unit, 'waitsByDefault' | 'canBeAwaitedByParent' | 'callRefuse
  * and nobody awaits it.
  */
 export class HandlerUnit implements Unit {
-  waitsByDefault: boolean;
-  readonly canBeAwaitedByParent: boolean;
-  /** Both are undefined after the end, because code that outlives the handler keeps this object. */
-  #traits: Traits | undefined;
+  waitsByDefault = true;
+  readonly canBeAwaitedByParent: boolean = false;
+  /** These three are undefined after the end, because code that outlives the handler keeps this object. */
+  callRefused: Unit['callRefused'];
+  callAbandoned: Unit['callAbandoned'];
   #args: readonly unknown[] | undefined;
 
-  constructor(args: readonly unknown[] = [], traits: Traits = {}) {
+  constructor(args: readonly unknown[] = [], traits?: Traits) {
     this.#args = args;
-    this.waitsByDefault = traits.waitsByDefault ?? true;
-    this.canBeAwaitedByParent = traits.canBeAwaitedByParent ?? false;
-    this.#traits = traits;
+    Object.assign(this, traits);
   }
 
   get isOpen(): boolean {
@@ -43,16 +40,7 @@ export class HandlerUnit implements Unit {
   }
 
   end(): void {
-    this.#args = undefined;
-    this.#traits = undefined;
-  }
-
-  callRefused(error: unknown, settings: LockSettings): void {
-    this.#traits?.callRefused?.(error, settings);
-  }
-
-  callAbandoned(error: LockShutdownError): void {
-    this.#traits?.callAbandoned?.(error);
+    this.#args = this.callRefused = this.callAbandoned = undefined;
   }
 
   /** An event often carries the transaction of its sender: `emitAsync('paid', { order, manager })`. */

@@ -38,8 +38,9 @@ type State = 'starting' | 'waiting' | 'passing' | 'streaming' | 'abandoned' | 's
  * the subscription of the caller, because unsubscribing doesn't stop a promise.
  */
 export class ObservableWork implements Unsubscribable {
+  readonly #settlement = Promise.withResolvers<unknown>();
   /** Resolves with the last value that the caller has received. Rejects if the work must not count as done. */
-  readonly outcome: Promise<unknown>;
+  readonly outcome = this.#settlement.promise;
   readonly #source = new Subscription();
   /** The timer and the listener for a loss, which outlast the source while the work is stopping. */
   readonly #limits = new Subscription();
@@ -48,8 +49,6 @@ export class ObservableWork implements Unsubscribable {
   readonly #delivery = currentDelivery();
   #state: State = 'starting';
   #lastValue: unknown;
-  #resolve!: (lastValue: unknown) => void;
-  #reject!: (error: unknown) => void;
 
   constructor(
     private readonly call: MethodCall,
@@ -57,10 +56,6 @@ export class ObservableWork implements Unsubscribable {
     private readonly subscriber: Subscriber<unknown>,
   ) {
     this.#ownLock = lock instanceof HeldLock ? lock : undefined;
-    this.outcome = new Promise((resolve, reject) => {
-      this.#resolve = resolve;
-      this.#reject = reject;
-    });
   }
 
   /** Passes the values on to the caller. The end and the error are in `outcome`. */
@@ -155,11 +150,7 @@ export class ObservableWork implements Unsubscribable {
     this.#state = 'stopping';
     const subscribers = partsOf(this.#source).filter(lacksTeardown);
     const innerOutcomes = this.#innerWork.map(({ outcome }) => outcome);
-    const steps = watchLastSteps(
-      subscribers,
-      () => this.#unsubscribeFromSource(),
-      (error) => this.#logError(error),
-    );
+    const steps = watchLastSteps(subscribers, this.#unsubscribeFromSource, (error) => this.#logError(error));
     await Promise.allSettled([...steps, ...innerOutcomes]);
   }
 
@@ -180,12 +171,12 @@ export class ObservableWork implements Unsubscribable {
   }
 
   #succeed(): void {
-    this.#resolve(this.#lastValue);
+    this.#settlement.resolve(this.#lastValue);
     this.#end();
   }
 
   #fail(error: unknown): void {
-    this.#reject(error);
+    this.#settlement.reject(error);
     this.#end();
   }
 
@@ -195,9 +186,7 @@ export class ObservableWork implements Unsubscribable {
     this.#unsubscribeFromSource();
   }
 
-  #unsubscribeFromSource(): void {
-    catchTeardowns(() => this.#source.unsubscribe());
-  }
+  readonly #unsubscribeFromSource = (): void => catchTeardowns(() => this.#source.unsubscribe());
 
   /** The locked Observables to which this one has subscribed. */
   get #innerWork(): ObservableWork[] {

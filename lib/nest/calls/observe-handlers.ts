@@ -1,7 +1,8 @@
 import type { ModulesContainer } from '@nestjs/core';
 import type { LockShutdownError } from '../../common/errors.js';
 import { wrapBullProcessors, wrapEventBuses, wrapListeners, type RunHandler } from '../internals/handler-calls.js';
-import { isInsideOfEmit, observeEmitters } from '../internals/listeners.js';
+import { observeEmitters } from '../internals/listeners.js';
+import { findInvoker } from '../invocation.js';
 import { droppedEventsOf } from './dropped-events.js';
 import { HandlerUnit } from './handler-unit.js';
 
@@ -13,7 +14,7 @@ export function observeHandlers(modules: ModulesContainer): void {
       const callAbandoned = (error: LockShutdownError): void => droppedEventsOf(modules).report(name(), error);
       return new HandlerUnit(args, { canBeAwaitedByParent: isAwaitable(), callAbandoned }).run(handler);
     };
-  const runListener = runForEvent(() => !isInsideOfEmit());
+  const runListener = runForEvent(() => findInvoker() !== 'emit');
   const runForBus = runForEvent(() => false);
   observeEmitters(modules);
   wrapListeners(modules.values(), runListener);

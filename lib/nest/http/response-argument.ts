@@ -1,10 +1,8 @@
 import { type Type } from '@nestjs/common';
 import type { ServerResponse } from 'node:http';
 import { readRouteParameters } from '../internals/route-parameters.js';
-import type { ArgumentFactory } from '../internals/route-arguments.js';
-import { mapInterceptors } from '../internals/route-interceptors.js';
+import type { ArgumentFactory } from '../internals/locked-routes.js';
 import { HttpResponse } from './http-response.js';
-import { watchInterceptors } from './interceptor-chain.js';
 import { isCopiedPlaceholder, Placeholder } from './response-placeholder.js';
 
 /** The arguments of a call, without the placeholder. */
@@ -26,12 +24,8 @@ export class ResponseArgument {
   #isAdded = false;
   #isSentByHandler = false;
 
-  /**
-   * Reads the parameters of a route handler, and lets its response lead to its interceptors. Returns a function that
-   * creates its placeholder, if it has no `@Res()`.
-   */
+  /** Reads the parameters of a route handler. Returns a function that creates its placeholder, if it has no `@Res()`. */
   locate(controller: Type, name: string | symbol, wrapper: object): ArgumentFactory | undefined {
-    mapInterceptors(controller, name, watchInterceptors);
     const { responseIndex, nextIndex, isPassthrough, count } = readRouteParameters(controller, name);
     this.#isSentByHandler = (responseIndex ?? nextIndex) !== undefined && !isPassthrough;
     this.#nextIndex = nextIndex;

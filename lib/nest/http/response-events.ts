@@ -88,14 +88,11 @@ const connectionListeners = new WeakMap<Socket, { all: Set<() => void>; callAll:
  * one listener, because Node.js warns of a leak if there are more than ten, and a client can send many requests on it.
  */
 function onConnectionClose(connection: Socket, listener: () => void): () => void {
-  let listeners = connectionListeners.get(connection);
-  if (!listeners) {
-    const all = new Set<() => void>();
-    listeners = { all, callAll: () => all.forEach((each) => each()) };
-    connectionListeners.set(connection, listeners);
-    connection.once('close', listeners.callAll);
-  }
-  const { all, callAll } = listeners;
+  const { all, callAll } = connectionListeners.getOrInsertComputed(connection, () => ({
+    all: new Set(),
+    callAll: () => all.forEach((each) => each()),
+  }));
+  if (all.size === 0) connection.once('close', callAll);
   all.add(listener);
   return () => {
     if (!all.delete(listener) || all.size > 0) return;

@@ -17,9 +17,8 @@ import {
   SCHEDULER_TYPE,
 } from './handler-metadata.js';
 import { isEventEmitterModule, LISTENER_METADATA } from './listeners.js';
+import { canAddRouteArguments, canMapInterceptors } from './locked-routes.js';
 import { isBullMqModule, PROCESSOR_METADATA } from './queue-workers.js';
-import { canAddRouteArguments } from './route-arguments.js';
-import { canMapInterceptors } from './route-interceptors.js';
 import { knowsResponseParameters } from './route-parameters.js';
 import { isSchedulerModule } from './scheduler.js';
 import { SHARED_METHODS } from './shared-methods.js';

@@ -1,4 +1,5 @@
 import { from, Subject, type Observer, type Subscriber, type Subscription } from 'rxjs';
+import { patch } from '../../common/patch.js';
 import { stackOf } from '../../common/redact.js';
 import { logger } from '../call-logger.js';
 
@@ -60,16 +61,12 @@ export function watchLastSteps(
 
 /** A teardown can end a source. Its operators must still get that end, because they may save or roll back its work. */
 function watchEnd(subscriber: Subscriber<unknown>, listener: () => void): void {
-  const complete = subscriber.complete.bind(subscriber);
-  const fail = subscriber.error.bind(subscriber);
-  subscriber.complete = (): void => {
-    listener();
-    complete();
-  };
-  subscriber.error = (error: unknown): void => {
-    listener();
-    fail(error);
-  };
+  for (const end of ['complete', 'error'] as const) {
+    patch(subscriber, end, (pass, ...args) => {
+      listener();
+      pass(...args);
+    });
+  }
 }
 
 /**

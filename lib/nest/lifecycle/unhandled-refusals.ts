@@ -16,7 +16,7 @@ import { UnawaitedCallError } from '../../fencing/transactions/nesting.js';
 import { currentUnits } from '../../locks/units/unit.js';
 import { onExpressRequest } from '../internals/express-requests.js';
 import type { NestServer } from '../internals/microservices.js';
-import { isInTimeout } from '../invocation.js';
+import { findInvoker } from '../invocation.js';
 import { createLogger } from '../logger.js';
 import { Applications } from './process-wide.js';
 import { rejectionListener, type RejectionHandler } from './rejection-listener.js';
@@ -109,7 +109,7 @@ export class UnhandledRefusals implements RejectionHandler {
     if (!this.#hasStarted) return false;
     // These have a source that goes on. Other code, such as a loop, may have been all that the process does.
     const isHandled = currentUnits().some((unit) => unit.isScheduled || unit.waitsByDefault !== undefined);
-    return this.#hasListened || isHandled || isInTimeout();
+    return this.#hasListened || isHandled || findInvoker() === 'timeout';
   }
 }
 
