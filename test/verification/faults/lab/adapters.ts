@@ -155,7 +155,7 @@ export const ADAPTERS: readonly Adapter[] = [
   {
     ...peer,
     id: 'redis-semaphore',
-    name: 'redis-semaphore 5.8.0',
+    name: 'redis-semaphore 6.0.0',
     package: 'redis-semaphore',
     open: redisSemaphore,
     renewsAfterMs: 1600,
