@@ -26,6 +26,11 @@ export function monotonicEnd(start: Timestamp, durationMs: number, at: Timestamp
   return Math.min(start.monotonic + durationMs, at.monotonic + start.wall + durationMs - at.wall);
 }
 
+/** Returns the whole ms until a time on the monotonic clock, and 0 after it. */
+export function msUntil(clock: Clock, monotonicTime: number): number {
+  return Math.max(0, Math.ceil(monotonicTime - clock.monotonic()));
+}
+
 /** The end of a duration. With Infinity, it is never reached. */
 export class Deadline {
   constructor(

@@ -2,15 +2,13 @@ export interface Stoppable {
   stop(reason: unknown): void;
 }
 
-/** Stops calls when their signal aborts. Adds one listener to each, because Node.js warns of a leak above ten. */
+/** Stops calls when their signal aborts. Adds one listener to each, because Node searches all of them for each new one. */
 export class AbortListeners {
   readonly #calls = new Map<AbortSignal, Set<Stoppable>>();
 
   add(signal: AbortSignal | undefined, call: Stoppable): void {
     if (!signal) return;
-    const calls = this.#calls.get(signal);
-    if (calls) return void calls.add(call);
-    this.#calls.set(signal, new Set([call]));
+    this.#calls.getOrInsertComputed(signal, () => new Set()).add(call);
     signal.addEventListener('abort', this.#onAbort);
   }
 

@@ -31,10 +31,7 @@ export class Semaphores {
   /** Takes a free slot, if there is one. */
   async search(key: string, settings: LockSettings, isNeeded = (): boolean => true): Promise<HeldLock | FailedAttempt> {
     const name = `${settings.slots} ${key}`;
-    const finder =
-      this.#finders.get(name) ??
-      new SlotFinder(key, settings.slots!, this.context, this.#surveyor, this.#useOrder(name, settings.slots!));
-    this.#finders.set(name, finder);
+    const finder = this.#finders.getOrInsertComputed(name, () => this.#createFinder(name, key, settings.slots!));
     finder.searches++;
     try {
       return await finder.search(settings, isNeeded);
@@ -43,10 +40,10 @@ export class Semaphores {
     }
   }
 
-  #useOrder(name: string, slots: number): SlotOrder {
+  #createFinder(name: string, key: string, slots: number): SlotFinder {
     const order = this.#orders.get(name) ?? new SlotOrder(slots, this.context.runtime.random);
     this.#orders.set(name, order);
-    return order;
+    return new SlotFinder(key, slots, this.context, this.#surveyor, order);
   }
 
   wait(key: string, caller: SlotCaller): Wait {

@@ -1,3 +1,4 @@
+import { msUntil } from '../../common/deadline.js';
 import { LockBusyError } from '../../common/errors.js';
 import { slotKeys } from '../../common/lock-key.js';
 import { afterPromises, runInBackground } from '../../common/runtime.js';
@@ -73,14 +74,12 @@ export class SlotQueue {
     const { settings } = caller;
     const { size } = this.#calls;
     if (size >= settings.maxWaiting) throw new LockBusyError(this.key, undefined, 0, { waiting: size });
-    let call!: SlotCall;
-    const lock = new Promise<HeldLock>((resolve, reject) => {
-      const stop = (reason: unknown): void => {
-        this.#leave(call);
-        reject(reason as Error);
-      };
-      call = { ...caller, number: ++this.#arrivals, resolve, stop };
-    });
+    const { promise: lock, resolve, reject } = Promise.withResolvers<HeldLock>();
+    const stop = (reason: unknown): void => {
+      this.#leave(call);
+      reject(reason);
+    };
+    const call: SlotCall = { ...caller, number: ++this.#arrivals, resolve, stop };
     this.#calls.add(call);
     this.context.waiters.signals.add(settings.signal, call);
     this.#startTimer(call, this.context.runtime.clock.monotonic() + settings.waitMs);
@@ -97,12 +96,7 @@ export class SlotQueue {
   }
 
   #leading(count: number): SlotCall[] {
-    const calls: SlotCall[] = [];
-    for (const call of this.#calls) {
-      if (calls.length >= count) break;
-      calls.push(call);
-    }
-    return calls;
+    return this.#calls.values().take(Math.max(0, count)).toArray();
   }
 
   #startTimer(call: SlotCall, dueAt: number): void {
@@ -114,7 +108,7 @@ export class SlotQueue {
       if (call === this.#first && this.#searches.size === 0) this.#search(call.settings);
       this.#endOverdue();
     };
-    call.cancelTimer = timers.start(onTimer, Math.max(0, Math.ceil(dueAt - clock.monotonic())), true);
+    call.cancelTimer = timers.start(onTimer, msUntil(clock, dueAt), true);
   }
 
   /** Starts the searches or waits that are missing. */

@@ -1,3 +1,4 @@
+import { msUntil } from '../../common/deadline.js';
 import { LockBusyError, LockDoneError, LockReentryError } from '../../common/errors.js';
 import { parallelOption } from '../../common/lock-key.js';
 import { pause } from '../../common/promises.js';
@@ -57,17 +58,13 @@ export class Borrowing {
       const lock = await this.#acquireUnlessKept([first, ...others], isWhole ? request : further, source);
       if (lock && isWhole) return lock;
       if (lock) await this.#keepFurther(lock, source.group);
-      request = { ...settings, waitMs: this.#msUntil(waitEndsAt) };
+      request = { ...settings, waitMs: msUntil(clock, waitEndsAt) };
     }
   }
 
   /** @throws LockDoneError if an earlier call has done the work, whose marker waits for its keeper */
   refuseDone(keys: Keys, settings: LockSettings): void {
     if (this.#around.some((kept) => kept.hasDone(keys, settings))) throw new LockDoneError(keys[0], settings.once!);
-  }
-
-  #msUntil(monotonicTime: number): number {
-    return Math.max(0, Math.ceil(monotonicTime - this.keepers.context.runtime.clock.monotonic()));
   }
 
   #keeperOf(key: string): KeptKeys | undefined {
@@ -120,7 +117,7 @@ export class Borrowing {
     const stopped = new AbortController();
     const signal = settings.signal ? AbortSignal.any([settings.signal, stopped.signal]) : stopped.signal;
     const borrow = async (): Promise<HeldLock> => {
-      const maxWaitMs = settings.hasOwnWait ? this.#msUntil(waitEndsAt) : undefined;
+      const maxWaitMs = settings.hasOwnWait ? msUntil(this.keepers.context.runtime.clock, waitEndsAt) : undefined;
       await turns.take(turn, keys, { ...settings, signal }, { maxWaitMs });
       // A unit that only lends belongs to the call that has set the `minHold`.
       if (kept !== this.lent) await this.#awaitMinHold(keys, lenders, waitEndsAt, signal);

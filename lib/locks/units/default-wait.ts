@@ -1,4 +1,5 @@
 import { AsyncResource } from 'node:async_hooks';
+import { msUntil } from '../../common/deadline.js';
 import { LockBusyError, LockShutdownError, type LockError } from '../../common/errors.js';
 import type { Keys } from '../acquiring/acquirer.js';
 import type { HeldLock } from '../holding/held-lock.js';
@@ -71,7 +72,7 @@ export class HandlerCall {
       if (caller.runInAsyncScope(() => this.#isCallerHolding(startedAt))) this.#timeOut(limitMs);
     };
     const onMustWait = (): void => {
-      this.#cancelTimer ??= timers.start(onLimit, Math.max(0, Math.ceil(startedAt + limitMs - clock.monotonic())));
+      this.#cancelTimer ??= timers.start(onLimit, msUntil(clock, startedAt + limitMs));
       given.onMustWait?.();
     };
     return { ...given, waitMs: Number.POSITIVE_INFINITY, onMustWait };

@@ -55,11 +55,7 @@ function readValues(field: unknown): number[] {
 
 /** Version 2 counts the months from 0. */
 function findJanuary(prototype: object): number | undefined {
-  if (!januaries.has(prototype)) {
-    const january = [1, 0].find((each) => agreesOnSample(prototype, each));
-    januaries.set(prototype, january);
-  }
-  return januaries.get(prototype);
+  return januaries.getOrInsertComputed(prototype, () => [1, 0].find((each) => agreesOnSample(prototype, each)));
 }
 
 function agreesOnSample(prototype: object, january: number): boolean {
