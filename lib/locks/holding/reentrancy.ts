@@ -71,11 +71,8 @@ export class ReentrantLock extends Lock {
   }
 
   async transfer(): Promise<never> {
-    throw new LockOptionsError(
-      'transfer of lock',
-      this.key,
-      'a leader or an outer call relies on it. Use another lock.',
-    );
+    const remedy = 'a leader or an outer call relies on it. Use another lock.';
+    throw new LockOptionsError('transfer of lock', this.key, remedy);
   }
 
   async release(): Promise<boolean> {

@@ -24,11 +24,8 @@ export function borrowLock(
   const at = now(context.clock);
   const client = new LenderClient(lenders, onRelease);
   const transfer = async (): Promise<never> => {
-    throw new LockOptionsError(
-      'transfer of lock',
-      keys[0],
-      'an open transaction or a route keeps it. Use another lock.',
-    );
+    const remedy = 'an open transaction or a route keeps it. Use another lock.';
+    throw new LockOptionsError('transfer of lock', keys[0], remedy);
   };
   const grant = { keys, owner: owners[0]!, owners, fencingToken, sentAt: at };
   return new HeldLock(grant, settings, { ...context, client, transfer }, at);

@@ -60,14 +60,9 @@ export class ReentryTurns {
     const turn: Turn = { id: ++this.#lastId, handle, keys, isShared: settings.mode === 'shared', outer };
     const [blocker] = this.#findBlockers(turn);
     if (!blocker) this.#running.set(handle, turn);
-    // Without a wait, the work would begin on the stack of its caller, which a deep recursion would overflow.
-    await (blocker &&
-      this.#wait(
-        turn,
-        keys.find((key) => blocker.keys.includes(key))!,
-        settings,
-        maxWaitMs,
-      ));
+    const key = blocker && keys.find((each) => blocker.keys.includes(each));
+    // Without an `await`, the work would begin on the stack of its caller, which a deep recursion would overflow.
+    await (key === undefined ? undefined : this.#wait(turn, key, settings, maxWaitMs));
     this.#delivered.add(handle);
   }
 
