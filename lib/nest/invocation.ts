@@ -1,8 +1,8 @@
-import { findUnit, runInUnit, runOutsideOf, type Unit } from '../locks/units/unit.js';
+import { currentUnits, findUnit, runInUnit, runInUnits, type Unit } from '../locks/units/unit.js';
 import type { LockedMethod } from './locked-method.js';
 
 /** `emit` and `emitAsync` are the methods of the event emitter, and `timeout` is the scheduler for a `@Timeout` method. */
-export type Invoker = 'emit' | 'emitAsync' | 'timeout' | 'client';
+export type Invoker = 'emit' | 'emitAsync' | 'timeout' | 'client' | 'queue';
 
 /** `owner` is an instance, or the prototype of its class. */
 type InvokedMethod = { readonly owner: object; readonly name: string | symbol };
@@ -41,5 +41,6 @@ export function findInvoker(): Invoker | undefined {
 
 /** Further calls of the invoked method that `work` makes are the application's own. */
 export function runOutsideOfInvocation<T>(work: () => T): T {
-  return runOutsideOf(findUnit(Invocation), work);
+  const others = currentUnits().filter((unit) => !(unit instanceof Invocation));
+  return runInUnits(others, work);
 }

@@ -78,11 +78,9 @@ export async function transferLock(
     throw new LockOptionsError('transfer of lock', key, remedy);
   }
   if (lock.isReentered) {
-    throw new LockOptionsError(
-      'transfer of lock',
-      key,
-      'a call with `reentrant: true` still holds it. Await that call first.',
-    );
+    const remedy =
+      'a call with `reentrant: true` still holds it. Await that call first. If its work has ended, transfer it earlier.';
+    throw new LockOptionsError('transfer of lock', key, remedy);
   }
   // The ticket has only the name of `once`. A scheduled run must not start again, whatever the next process does.
   for (const alias of aliases) await lock.addMark(alias);

@@ -3,7 +3,7 @@ import { LockBusyError, LockDoneError, LockReentryError } from '../../common/err
 import { parallelOption } from '../../common/lock-key.js';
 import { pause } from '../../common/promises.js';
 import type { Keys } from '../acquiring/acquirer.js';
-import type { HeldLock } from '../holding/held-lock.js';
+import type { HeldLock, HolderRelease } from '../holding/held-lock.js';
 import type { LockSettings } from '../lock.options.js';
 import type { TaskGroup } from '../shutdown/task-group.js';
 import { borrowLock } from './borrowed-lock.js';
@@ -24,18 +24,40 @@ export interface KeySource {
 
 const NOW_KEPT = new Error('A keeper around this call has got one of its keys.');
 
+/** Kept locks that last for a call, also if their keeper ends first. */
+interface Loan {
+  readonly kept: KeptKeys;
+  /** The lock of each key. */
+  readonly lenders: readonly HeldLock[];
+  readonly releases: readonly HolderRelease[];
+}
+
 /** Gets the lock of a call whose keepers can have its keys already. */
 export class Borrowing {
-  readonly #around: readonly KeptKeys[];
+  #around: readonly KeptKeys[];
   #lenders: readonly HeldLock[] | undefined;
+  #reserved: Loan | undefined;
 
   /** @param lent the keys of a unit that only lends them */
   constructor(
     private readonly keepers: Keepers,
     private readonly lent: KeptKeys | undefined,
-    around: readonly KeptKeys[],
+    keys: Keys,
+    settings: LockSettings,
   ) {
-    this.#around = lent ? [lent, ...around] : around;
+    this.#around = lent ? [lent] : [];
+    // That unit can end before a call that it doesn't await has taken its next step.
+    if (lent && keys.every((key) => lent.lockOf(key)) && !isTooWeak(lent, keys, settings))
+      this.#reserved = this.#lend(keys);
+  }
+
+  addKeepers(around: readonly KeptKeys[]): void {
+    this.#around = [...this.#around, ...around];
+  }
+
+  /** For a call that has not got its lock. */
+  cancel(): void {
+    for (const release of this.#reserved?.releases ?? []) void release();
   }
 
   /** The kept lock of each key, if the call has borrowed them. */
@@ -48,10 +70,13 @@ export class Borrowing {
     const { clock } = this.keepers.context.runtime;
     const waitEndsAt = clock.monotonic() + settings.waitMs;
     this.#lenders = undefined;
-    if (this.lent) await endIfTooWeak(this.lent, keys, settings);
+    const reserved = this.#reserved;
+    this.#reserved = undefined;
+    if (reserved) return this.#borrow(reserved, keys, settings, source, waitEndsAt);
+    if (this.lent && isTooWeak(this.lent, keys, settings)) await this.lent.keeper.end(true);
     for (let request = settings; ;) {
       const [first, ...others] = keys.filter((key) => !this.#lockOf(key));
-      if (first === undefined) return this.#borrow(keys, settings, source, waitEndsAt);
+      if (first === undefined) return this.#borrow(this.#lend(keys), keys, settings, source, waitEndsAt);
       const isWhole = others.length + 1 === keys.length;
       // Only an exclusive lock can have several keys, and the borrowed lock has the marker.
       const further: LockSettings = { ...request, mode: 'exclusive', once: undefined };
@@ -103,12 +128,21 @@ export class Borrowing {
     if (loss) throw loss;
   }
 
-  async #borrow(keys: Keys, settings: LockSettings, source: KeySource, waitEndsAt: number): Promise<HeldLock> {
-    const kept = this.#keeperOf(keys[0])!;
-    const { turns } = kept;
+  #lend(keys: Keys): Loan {
     const lenders = keys.map((key) => this.#lockOf(key)!);
-    // The call needs its keys also if the keeper ends first.
     const releases = [...new Set(lenders)].map((lender) => lender.addHolder());
+    return { kept: this.#keeperOf(keys[0])!, lenders, releases };
+  }
+
+  async #borrow(
+    loan: Loan,
+    keys: Keys,
+    settings: LockSettings,
+    source: KeySource,
+    waitEndsAt: number,
+  ): Promise<HeldLock> {
+    const { kept, lenders, releases } = loan;
+    const { turns } = kept;
     const turn = {};
     const giveBack = (): Promise<unknown> => {
       turns.end(turn);
@@ -153,7 +187,7 @@ export class Borrowing {
 }
 
 /** A lock with parallel holders is only enough for a call that allows the same ones. Any other would wait for its own unit. */
-async function endIfTooWeak(lent: KeptKeys, keys: Keys, settings: LockSettings): Promise<void> {
+function isTooWeak(lent: KeptKeys, keys: Keys, settings: LockSettings): boolean {
   const options = keys.flatMap((key) => parallelOption(lent.lockOf(key) ?? {}) ?? []);
-  if (options.some((option) => option !== parallelOption(settings))) await lent.keeper.end(true);
+  return options.some((option) => option !== parallelOption(settings));
 }

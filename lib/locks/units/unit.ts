@@ -12,7 +12,7 @@ import type { Keeper, ObservedKeeper } from './keeper.js';
  * Timers and connections that the work has started keep its unit, so a unit must drop large objects at its end.
  */
 export interface Unit {
-  /** False after its end, and if it only marks its code. The next unit of the same class inside of it then replaces it. */
+  /** False after its end, and if it only marks its code. */
   readonly isOpen: boolean;
 
   // What it holds.
@@ -21,8 +21,8 @@ export interface Unit {
   readonly handle?: Lock | undefined;
   /** Keeps the keys of the calls inside of it until its end, and lends them to later calls. */
   readonly keeper?: ObservedKeeper;
-  /** Lends the keys of one call, but doesn't keep those of the calls inside of it. */
-  readonly lender?: Keeper | undefined;
+  /** Returns a keeper that lends its keys to this call, but doesn't keep those of the calls inside of the unit. */
+  findLender?(settings: LockSettings): Keeper | undefined;
   /** Returns the keepers that it has got in its arguments. They keep no keys, because its calls need not use them. */
   findPassedKeepers?(): readonly ObservedKeeper[];
 
@@ -83,16 +83,8 @@ export function runInUnits<T>(units: Units, work: () => T): T {
   return storage.run(units, work);
 }
 
-export function runOutsideOf<T>(unit: Unit | undefined, work: () => T): T {
-  const others = currentUnits().filter((each) => each !== unit);
-  return runInUnits(others, work);
-}
-
-/** Drops the ended units of the same class. Otherwise, work that plans its own next round would keep all earlier rounds. */
+/** Replaces the units of the same class that hold nothing. Otherwise, work that starts its next round would keep all rounds. */
 function withInnermost(unit: Unit): Units {
-  const units = [unit];
-  for (const outer of currentUnits()) {
-    if (outer.constructor !== unit.constructor || outer.isOpen) units.push(outer);
-  }
-  return units;
+  const holds = (outer: Unit): boolean => outer.isOpen && (outer.handle ?? outer.keeper) !== undefined;
+  return [unit, ...currentUnits().filter((outer) => outer.constructor !== unit.constructor || holds(outer))];
 }

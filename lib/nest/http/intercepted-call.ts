@@ -2,7 +2,7 @@ import { formatDuration } from '../../common/format-duration.js';
 import type { Lock } from '../../locks/lock.js';
 import { Keeper } from '../../locks/units/keeper.js';
 import { findScope } from '../../locks/units/lock-scope.js';
-import { runOutsideOf } from '../../locks/units/unit.js';
+import { runInUnit } from '../../locks/units/unit.js';
 import type { LockManager } from '../../manager/lock-manager.js';
 import { logger } from '../call-logger.js';
 import type { HandlerAttempt } from './handler-attempt.js';
@@ -45,8 +45,7 @@ export class InterceptedCall extends Keeper {
     let granted: Lock | undefined;
     try {
       if (earlier) await earlier.#endBefore(this);
-      // The tasks of the handler are no interceptors, so they borrow nothing.
-      const result = await runOutsideOf(chain.unit, () => withLock((lock) => this.#work((granted = lock), work)));
+      const result = await runInUnit(chain.handlerUnit, () => withLock((lock) => this.#work((granted = lock), work)));
       this.#throwIfLost = () => {
         if (granted?.loss && !this.call.ignoresLoss) throw granted.loss.withResult(result);
       };

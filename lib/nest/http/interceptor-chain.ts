@@ -1,6 +1,7 @@
 import type { CallHandler, ExecutionContext, NestInterceptor } from '@nestjs/common';
 import type { ServerResponse } from 'node:http';
 import { Observable, type Observer, type Subscription } from 'rxjs';
+import type { LockSettings } from '../../locks/lock.options.js';
 import type { Keeper } from '../../locks/units/keeper.js';
 import { runInUnit, type Unit } from '../../locks/units/unit.js';
 import { catchTeardowns, lacksTeardown, partsOf, toSafeObserver, watchLastSteps } from '../internals/subscriptions.js';
@@ -12,10 +13,19 @@ interface HandlerCall extends Keeper {
   interceptorsEnded(): Promise<void>;
 }
 
-/** Lets the interceptors borrow the key of their route. It drops the call at its end, because that has the response. */
-class InterceptorUnit implements Unit {
+/** Lets the code of a request borrow the key of its route while the interceptors run. */
+class LendingUnit implements Unit {
   readonly isOpen = false;
-  lender: HandlerCall | undefined;
+
+  /** @param loan drops the call at its end, because that has the response */
+  constructor(
+    private readonly loan: { readonly call?: Keeper | undefined },
+    private readonly borrowers: 'all' | 'reentrant',
+  ) {}
+
+  findLender({ reentrant }: LockSettings): Keeper | undefined {
+    return reentrant || this.borrowers === 'all' ? this.loan.call : undefined;
+  }
 }
 
 const chains = new WeakMap<ServerResponse, InterceptorChain>();
@@ -41,7 +51,10 @@ export function watchInterceptors(interceptors: NestInterceptor[]): NestIntercep
 
 /** The interceptors of one request. They run as they do without a lock, but the answer waits for the release. */
 export class InterceptorChain {
-  readonly unit = new InterceptorUnit();
+  readonly #loan: { call?: Keeper | undefined } = {};
+  readonly #unit = new LendingUnit(this.#loan, 'all');
+  /** The tasks of the handler are no interceptors, so they get the key only if they ask for that. */
+  readonly handlerUnit = new LendingUnit(this.#loan, 'reentrant');
   #attempt: HandlerAttempt | undefined;
   /** How many subscriptions to interceptors have not ended. */
   #running = 0;
@@ -75,9 +88,9 @@ export class InterceptorChain {
 
   /** `call` must be open. Tells it when the interceptors have ended. */
   lendFrom(call: HandlerCall): void {
-    const { unit } = this;
-    this.#lastCall = unit.lender = call;
-    call.onEnd(() => unit.lender === call && (unit.lender = undefined));
+    const loan = this.#loan;
+    this.#lastCall = loan.call = call;
+    call.onEnd(() => loan.call === call && (loan.call = undefined));
   }
 
   /** Returns the earlier call that may still have its lock. */
@@ -96,7 +109,7 @@ export class InterceptorChain {
   }
 
   watch(level: number, next: CallHandler): Observable<unknown> {
-    const values = runInUnit(this.unit, () => next.handle());
+    const values = runInUnit(this.#unit, () => next.handle());
     return new Observable((subscriber) => this.#subscribe(level, values, toSafeObserver(subscriber)));
   }
 
@@ -118,7 +131,7 @@ export class InterceptorChain {
       next: (value) => {
         attempt()?.levelAnswered(level);
         state = 'passing';
-        runInUnit(this.unit, subscriber.next, value);
+        runInUnit(this.#unit, subscriber.next, value);
         if (state === 'passing') state = 'waiting';
       },
       error: (error: unknown) => {
@@ -126,13 +139,13 @@ export class InterceptorChain {
         const released = end();
         const fail = (): void => subscriber.error(this.#errorForFilters(error));
         if (level === 0) released!.then(fail, fail);
-        else runInUnit(this.unit, subscriber.error, error);
+        else runInUnit(this.#unit, subscriber.error, error);
       },
       complete: () => {
         attempt()?.levelAnswered(level);
         const released = end();
         if (level === 0) released!.then(subscriber.complete, subscriber.error);
-        else runInUnit(this.unit, subscriber.complete);
+        else runInUnit(this.#unit, subscriber.complete);
       },
     });
     return () => {

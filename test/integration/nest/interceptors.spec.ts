@@ -447,6 +447,34 @@ describe('A call of an interceptor for the key of its route', () => {
     expect([results, seen.grants, logs]).toEqual([[true], 1, []]);
   });
 
+  it.each([rx.tap, rx.finalize])(
+    'gets the key before the next request, although nothing awaits it (%#)',
+    async (operator) => {
+      const audits: Promise<unknown>[] = [];
+      const audit = (): void => void audits.push(locks.withLock('order', () => 'written').catch(String));
+      const { post, locks }: { post(): Promise<string>; locks: LockManager } = await startIntercepted({
+        interceptors: [piping(operator(audit))],
+        options: { wait: '20s' },
+        work: letServerReact,
+      });
+      await Promise.all([post(), post(), post()]);
+      expect(await Promise.all(audits)).toEqual(['written', 'written', 'written']);
+    },
+  );
+
+  it('is unlike a task of the handler, which gets the key during the commit only with `reentrant: true`', async () => {
+    const commit = gate();
+    let results: Promise<unknown[]> | undefined;
+    const call = (reentrant: boolean) =>
+      locks.withLock('order', { reentrant }, () => 'ran').catch((error: Error) => error.name);
+    const { post, locks }: { post(): Promise<string>; locks: LockManager } = await startIntercepted({
+      interceptors: [transaction(commit.pass)],
+      work: () => void (results = commit.begun.then(() => Promise.all([call(false), call(true)])).finally(commit.end)),
+    });
+    await post();
+    expect(await results).toEqual(['LockBusyError', 'ran']);
+  });
+
   it('has a signal that is not aborted after the method has failed', async () => {
     const onError = rx.catchError(() => locks.withLock('order', ({ signal }) => `aborted: ${signal.aborted}`));
     const { post, locks }: { post(): Promise<string>; locks: LockManager } = await startIntercepted({

@@ -9,7 +9,7 @@ import { manualLocks, watch } from '../../../support/locks/manual-locks.js';
 async function lend(keys = ['a', 'b'], options: WithLockOptions = {}, world = manualLocks()) {
   const lender = new Keeper();
   await world.locks.withLock(keys, withSettings(options, { keptBy: lender }), () => undefined);
-  const inside = <T>(call: () => T): T => runInUnit({ isOpen: false, lender }, call);
+  const inside = <T>(call: () => T): T => runInUnit({ isOpen: false, findLender: () => lender }, call);
   return { ...world, lender, inside };
 }
 
@@ -28,6 +28,28 @@ describe('A unit that lends the keys of one call', () => {
     await lender.end(true);
     expect([borrowed.held, await locks.isLocked('a')]).toEqual([true, true]);
     await borrowed.release();
+    expect(await locks.isLocked('a')).toBe(false);
+  });
+
+  it('lends its key to a call that has begun just before its end', async () => {
+    const { inside, lender, locks, memory } = await lend(['a']);
+    using attempts = jest.spyOn(memory, 'acquire');
+    const borrowing = inside(() => locks.acquire('a'));
+    await lender.end(true);
+    const borrowed = await borrowing;
+    expect([attempts.mock.calls, await locks.isLocked('a')]).toEqual([[], true]);
+    await borrowed.release();
+    expect(await locks.isLocked('a')).toBe(false);
+  });
+
+  it('frees its key if such a call gives up before it has borrowed it', async () => {
+    const { inside, lender, locks, runtime } = await lend(['a']);
+    const caller = new AbortController();
+    const borrowing = inside(() => locks.acquire('a', { signal: caller.signal }));
+    caller.abort(new Error('left'));
+    await expect(borrowing).rejects.toThrow('left');
+    await lender.end(true);
+    await runtime.advance(0);
     expect(await locks.isLocked('a')).toBe(false);
   });
 

@@ -1,10 +1,11 @@
 import { describe, expect, it } from '@jest/globals';
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { setImmediate } from 'node:timers/promises';
-import { currentUnits, enterUnit, findUnit, runInUnit, runOutsideOf } from '../../../../lib/locks/units/unit.js';
+import { currentUnits, enterUnit, findUnit, runInUnit } from '../../../../lib/locks/units/unit.js';
 
 class Job {
   isOpen = true;
+  readonly keeper = { state: () => 'open' as const };
 }
 class Listener {
   isOpen = true;
@@ -33,14 +34,15 @@ describe('A unit', () => {
     expect(seen.map((unit) => [next, listener, open].indexOf(unit))).toEqual([0, 1, 2]);
   });
 
+  it('replaces an open unit of its class that holds nothing, so that a chain of events needs no growing memory', () => {
+    const [first, next] = [new Listener(), new Listener()];
+    const seen = runInUnit(first, () => runInUnit(next, currentUnits));
+    expect(seen.map((unit) => unit === next)).toEqual([true]);
+  });
+
   it('is found after its end, until another one replaces it', () => {
     const job = Object.assign(new Job(), { isOpen: false });
     expect(runInUnit(job, () => runInUnit(new Listener(), () => findUnit(Job)))).toBe(job);
-  });
-
-  it('can be left without leaving the units inside of it', () => {
-    const [job, listener] = [new Job(), new Listener()];
-    expect(runInUnit(job, () => runInUnit(listener, () => runOutsideOf(job, currentUnits)))).toStrictEqual([listener]);
   });
 
   // Otherwise, a handle that a listener acquires would count as one of the code that has called `emit`.
