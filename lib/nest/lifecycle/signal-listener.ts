@@ -1,3 +1,4 @@
+import cluster from 'node:cluster';
 import { constants } from 'node:os';
 import { isMainThread } from 'node:worker_threads';
 import { realTime, systemRuntime } from '../../common/runtime.js';
@@ -16,8 +17,8 @@ export interface LockedWork {
    * @param waitsForAllRequests whether requests without a lock may finish too
    */
   finish(waitsForAllRequests: boolean): Promise<void>;
-  /** Called if other code ends the process after a signal, or after the end of its parent. */
-  processExits(): void;
+  /** Called if other code ends the process after a signal, or after the end of its primary. */
+  processExits(hasLostPrimary: boolean): void;
 }
 
 /** If nobody else listens for a signal, this delays the end of the process until its locked work has ended. */
@@ -51,7 +52,7 @@ class SignalListener {
       if (!process.listeners(signal).includes(this.#onSignal)) process.prependListener(signal, this.#onSignal);
     }
     // Node ends a worker of `node:cluster` together with its primary, also without a signal.
-    if (process.connected) this.#watchExit();
+    if (cluster.isWorker) this.#watchExit();
   }
 
   /** Counts the listeners that the process would have without this package. */
@@ -78,8 +79,9 @@ class SignalListener {
   }
 
   readonly #onExit = (): void => {
-    if (!this.#hasGotSignal && process.connected) return;
-    for (const application of this.#applications.all) application.processExits();
+    const hasLostPrimary = cluster.isWorker && !process.connected;
+    if (!this.#hasGotSignal && !hasLostPrimary) return;
+    for (const application of this.#applications.all) application.processExits(hasLostPrimary);
   };
 
   async #finish(signal: NodeJS.Signals): Promise<void> {

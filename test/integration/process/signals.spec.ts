@@ -162,7 +162,7 @@ describe('Without shutdown hooks, a signal', () => {
         await app.child.waitForOutput(WAITING);
       }
       app.signal('SIGTERM');
-      await eventually(() => expect(app.child.output).toMatch(/exits together with its parent.*billing/));
+      await eventually(() => expect(app.child.output).toMatch(/exits together with its primary.*billing/));
     },
   );
 

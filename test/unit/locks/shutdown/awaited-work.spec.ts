@@ -1,4 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
+import { LockShutdownError } from '../../../../lib/common/errors.js';
 import { runInUnit } from '../../../../lib/locks/units/unit.js';
 import { manualLocks, watch } from '../../../support/locks/manual-locks.js';
 import { surround } from './surroundings.js';
@@ -58,6 +59,19 @@ describe('A shutdown with work that the application waits for', () => {
     expect(shutdown.hasUnfinishedUnits).toBe(true);
     request.isOpen = false;
     expect(shutdown.hasUnfinishedUnits).toBe(false);
+  });
+
+  it('gives a listener further locks only in the first half of the time, so that the last round of a loop can end', async () => {
+    const { locks, runtime } = manualLocks();
+    const { shutdown } = locks.context;
+    const listener = { isOpen: true, waitsByDefault: true };
+    const round = () => runInUnit(listener, () => locks.withLock('export', () => 'ran'));
+    await runInUnit(listener, () => locks.withLock('export', () => shutdown.finishWithin(7000)));
+    void shutdown.begin(7000);
+    await runtime.advance(3400);
+    expect(await round()).toBe('ran');
+    await runtime.advance(200);
+    await expect(round()).rejects.toThrow(LockShutdownError);
   });
 
   it('waits for no listener whose refusal it keeps back', async () => {

@@ -21,7 +21,7 @@ function setUp({ exitHooks = 0 } = {}) {
   function addApplication(hasTasks: boolean) {
     let endWork!: () => void;
     const ended = new Promise<void>((resolve) => (endWork = resolve));
-    const application = { hasTasks, endWork, finish: jest.fn(() => ended), processExits(): void {} };
+    const application = { hasTasks, endWork, finish: jest.fn(() => ended), processExits: jest.fn() };
     listener.add(application);
     listener.listen();
     return application;
@@ -94,4 +94,20 @@ it('All applications share one listener for a signal, until the last of them has
   expect(events.listenerCount('SIGTERM')).toBe(1);
   for (const application of applications) listener.delete(application, undefined);
   expect(events.listenerCount('SIGTERM')).toBe(0);
+});
+
+describe('A forked process that is no worker of a cluster', () => {
+  it('is not told that its work ends with a primary, when it disconnects and exits', () => {
+    const { connected } = process;
+    try {
+      process.connected = true;
+      const { events, addApplication } = setUp();
+      const { processExits } = addApplication(true);
+      process.connected = false;
+      events.emit('exit');
+      expect(processExits).not.toHaveBeenCalled();
+    } finally {
+      process.connected = connected;
+    }
+  });
 });
