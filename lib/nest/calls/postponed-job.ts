@@ -4,6 +4,8 @@ import type { WithJobClass } from '../internals/awaited-jobs.js';
 
 /** The parts of a job of BullMQ that are used here. The package is optional, so it isn't imported. */
 export interface QueueJob {
+  readonly id?: string;
+  readonly queueName?: string;
   /** Set while a worker has the job. */
   readonly token: string;
   readonly attemptsStarted: number;

@@ -38,15 +38,22 @@ class QueueJobUnit extends HandlerUnit {
 
   /** The queue would repeat the job after a crash, so a clean shutdown must not fail it for good. */
   async failed(error: unknown): Promise<never> {
-    const isDecided = error instanceof PostponedError || (error as Error | undefined)?.name === 'UnrecoverableError';
+    const isDecided = error instanceof PostponedError || isUnrecoverable(error);
     if (isDecided || !this.returnsToQueue) throw error;
+    const job = this.#job!;
     // This fails if the processor has moved the job itself.
-    const postponed = await postpone(this.#job!).catch(() => Promise.reject(error as Error));
-    logger.log(
-      `The shutdown has stopped a queue job, which goes back to its queue, and starts again from its beginning.`,
-    );
+    const postponed = await postpone(job).catch(() => Promise.reject(error as Error));
+    const name = `the job ${JSON.stringify(job.id)} of the queue ${JSON.stringify(job.queueName)}`;
+    logger.log(`The shutdown has stopped ${name}. It goes back there, and starts again from its beginning.`);
     throw postponed;
   }
+}
+
+/** BullMQ accepts this name, and its class, which the package can't import. */
+function isUnrecoverable(error: unknown): boolean {
+  if (typeof error !== 'object' || error === null) return false;
+  const names = [(error as Error).name, error.constructor?.name];
+  return names.includes('UnrecoverableError') || isUnrecoverable(Object.getPrototypeOf(error));
 }
 
 /** @param job the first argument of the processor */

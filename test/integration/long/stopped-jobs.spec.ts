@@ -63,6 +63,8 @@ async function deploy({ work, lock = {}, worker = {}, isAwaited }: Story) {
   return { state: state === 'delayed' ? 'waiting' : state, attemptsMade: stored.attemptsMade, errors };
 }
 
+class Declined extends UnrecoverableError {}
+
 const untilStopped = (): Promise<unknown> => once(LockManager.current()!.signal, 'abort');
 const checksLock = (): Promise<void> => untilStopped().then(() => LockManager.current()!.assertHeld());
 const waitsForKey = (locks: LockManager): Promise<void> => locks.withLock('taken', () => undefined);
@@ -81,6 +83,7 @@ describe('A job of BullMQ that a shutdown stops', () => {
   it.each<[string, Story]>([
     ['it has returned', { work: untilStopped }],
     ['it is unrecoverable', { work: () => untilStopped().then(() => Promise.reject(new UnrecoverableError('No.'))) }],
+    ['its error is a subclass of that', { work: () => untilStopped().then(() => Promise.reject(new Declined())) }],
     ['it fails by itself before the timeout', { work: () => sleep(20).then(() => Promise.reject(new Error('No.'))) }],
     ['this process awaits it', { work: checksLock, isAwaited: true }],
     ['a crash would not repeat it either', { work: checksLock, worker: { maxStalledCount: 0 } }],
