@@ -17,6 +17,11 @@ export function instancesOf(modules: Iterable<NestModule>): object[] {
     .flatMap(({ isNotMetatype, instance }) => (isNotMetatype || !instance ? [] : [instance]));
 }
 
+/** Finds the providers of an optional package by their members, because their classes can't be imported. */
+export function instancesWith<T>(modules: Iterable<NestModule>, ...members: (keyof T & string)[]): (T & object)[] {
+  return instancesOf(modules).filter((instance) => members.every((member) => member in instance)) as (T & object)[];
+}
+
 /** Returns what the providers supply, each once. Unlike `instancesOf`, this includes values and results of factories. */
 export function providedValues(modules: Iterable<NestModule>): unknown[] {
   const wrappers = [...modules].flatMap(({ providers }) => [...providers.values()]);

@@ -1,7 +1,8 @@
 import { promisify } from 'node:util';
 import { patch } from '../../common/patch.js';
+import { runAsInvoked } from '../invocation.js';
 import { describeMethod } from '../locked-method.js';
-import { instancesOf, type NestModule } from './container.js';
+import { instancesWith, type NestModule } from './container.js';
 import { isEventEmitterModule, runAsListener } from './listeners.js';
 
 /*
@@ -20,8 +21,8 @@ interface SubscribersLoader {
 
 /** For `@OnEvent`. */
 export function wrapListeners(modules: Iterable<NestModule>, run: RunHandler): void {
-  const instances = instancesOf([...modules].filter(isEventEmitterModule));
-  for (const loader of instances.filter(hasMembers<SubscribersLoader>('wrapFunctionInTryCatchBlocks'))) {
+  const found = [...modules].filter(isEventEmitterModule);
+  for (const loader of instancesWith<SubscribersLoader>(found, 'wrapFunctionInTryCatchBlocks')) {
     patch(loader, 'wrapFunctionInTryCatchBlocks', (callListener, instance, name, args, ...others) =>
       run(
         () => describeMethod(instance, name),
@@ -44,8 +45,8 @@ interface EventBus {
 
 /** For `@EventsHandler` classes, and for the commands of sagas. Call it before the bootstrap. */
 export function wrapEventBuses(modules: Iterable<NestModule>, run: RunHandler): void {
-  const instances = instancesOf([...modules].filter(({ metatype }) => metatype.name === 'CqrsModule'));
-  for (const bus of instances.filter(hasMembers<EventBus>('commandBus', 'moduleRef', 'registerSagas', 'bind'))) {
+  const found = [...modules].filter(({ metatype }) => metatype.name === 'CqrsModule');
+  for (const bus of instancesWith<EventBus>(found, 'commandBus', 'moduleRef', 'registerSagas', 'bind')) {
     const { moduleRef } = bus;
     const resolve: Handler = async (...args) => withWrappedMethod(await moduleRef.resolve(...args), 'handle', run);
     bus.moduleRef = withMethod(moduleRef, 'resolve', resolve);
@@ -60,13 +61,15 @@ export function wrapEventBuses(modules: Iterable<NestModule>, run: RunHandler): 
 
 interface BullExplorer {
   readonly handleListener: unknown;
+  explore(): unknown;
   handleProcessor(instance: object, name: string, queue: { process: Handler }, ...others: unknown[]): unknown;
 }
 
 /** For `@Process` of `@nestjs/bull`. Must be called before `onModuleInit` of that package. */
 export function wrapBullProcessors(modules: Iterable<NestModule>, run: RunHandler): void {
-  const instances = instancesOf([...modules].filter(({ metatype }) => 'registerQueue' in metatype));
-  for (const explorer of instances.filter(hasMembers<BullExplorer>('handleProcessor', 'handleListener'))) {
+  const found = [...modules].filter(({ metatype }) => 'registerQueue' in metatype);
+  for (const explorer of instancesWith<BullExplorer>(found, 'handleProcessor', 'handleListener')) {
+    patch(explorer, 'explore', (explore) => runAsInvoked('queue', undefined, explore));
     patch(explorer, 'handleProcessor', (handleProcessor, instance, name, queue, ...others) => {
       const nameOf = (): string => describeMethod(instance, name);
       const apply = (processor: Handler, self: unknown, [job, done]: unknown[]): unknown => {
@@ -93,8 +96,4 @@ function withWrappedMethod<T extends object>(target: T, name: string, run: RunHa
 /** Returns a stand-in for the package, so that the object stays as the application and its tests know it. */
 function withMethod<T extends object>(target: T, name: string, method: Handler): T {
   return new Proxy(target, { get: (_, key) => (key === name ? method : Reflect.get(target, key)) });
-}
-
-function hasMembers<T>(...names: (keyof T & string)[]): (instance: object) => instance is T & object {
-  return (instance): instance is T & object => names.every((name) => name in instance);
 }

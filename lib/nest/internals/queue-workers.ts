@@ -1,6 +1,7 @@
 import { patch } from '../../common/patch.js';
+import { runAsInvoked } from '../invocation.js';
 import { mayAwaitJob, watchAwaitedJobs, type WithJobClass } from './awaited-jobs.js';
-import { instancesOf, providedValues, type NestModule } from './container.js';
+import { instancesOf, instancesWith, providedValues, type NestModule } from './container.js';
 
 /** `@Processor` of `@nestjs/bullmq` stores its options under this key. The package is optional, so it isn't imported. */
 export const PROCESSOR_METADATA = 'bullmq:processor_metadata';
@@ -135,6 +136,8 @@ interface ProcessorDecorator {
 interface BullExplorer {
   /** Missing in version 10. */
   readonly processorDecoratorService?: ProcessorDecorator;
+  readonly registerWorkers: unknown;
+  register(): unknown;
   handleProcessor(host: object, ...settings: unknown[]): unknown;
 }
 
@@ -146,8 +149,11 @@ export function wrapProcessors(
   // A Proxy keeps `length`, by which BullMQ decides whether the processor gets a signal.
   const wrap = (processor: Processor): Processor =>
     new Proxy(processor, { apply: (target, self, args) => run(() => Reflect.apply(target, self, args), args[0]) });
-  for (const explorer of instancesOf([...modules].filter(isBullMqModule)).filter(isBullExplorer)) {
+  const found = [...modules].filter(isBullMqModule);
+  for (const explorer of instancesWith<BullExplorer>(found, 'handleProcessor', 'registerWorkers')) {
     const service = explorer.processorDecoratorService;
+    // The listeners of a worker or a queue get the async context in which it was created.
+    patch(explorer, 'register', (register) => runAsInvoked('queue', undefined, register));
     onWorker(explorer, watchAwaitedJobs);
     if (typeof service?.decorate !== 'function') {
       // A new worker fetches its first job only after it has connected, so its processor can still be replaced.
@@ -162,10 +168,6 @@ export function wrapProcessors(
 
 export function isBullMqModule({ metatype }: NestModule): boolean {
   return 'registerQueue' in metatype && 'registerFlowProducer' in metatype;
-}
-
-function isBullExplorer(instance: object): instance is BullExplorer {
-  return 'handleProcessor' in instance && 'registerWorkers' in instance;
 }
 
 function onWorker(explorer: BullExplorer, onCreated: (worker: BullMqWorker) => void): void {

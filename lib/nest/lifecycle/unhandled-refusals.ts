@@ -109,7 +109,7 @@ export class UnhandledRefusals implements RejectionHandler {
     if (!this.#hasStarted) return false;
     // These have a source that goes on. Other code, such as a loop, may have been all that the process does.
     const isHandled = currentUnits().some((unit) => unit.isScheduled || unit.waitsByDefault !== undefined);
-    return this.#hasListened || isHandled || findInvoker() === 'timeout';
+    return this.#hasListened || isHandled || findInvoker() !== undefined;
   }
 }
 
