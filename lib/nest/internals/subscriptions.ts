@@ -1,6 +1,6 @@
 import { from, Subject, type Observer, type Subscriber, type Subscription } from 'rxjs';
 import { patch } from '../../common/patch.js';
-import { stackOf } from '../../common/redact.js';
+import { summaryOf } from '../../common/redact.js';
 import { logger } from '../call-logger.js';
 
 /**
@@ -11,7 +11,7 @@ export function catchTeardowns(step: () => void): void {
   try {
     step();
   } catch (error) {
-    logger.error(`A teardown of an Observable has failed. ${stackOf(error)}`);
+    logger.error(`A teardown of an Observable has failed. ${summaryOf(error)}`);
   }
 }
 
