@@ -7,7 +7,7 @@ if (typeof Map.prototype.getOrInsertComputed !== 'function') {
   const { bun, deno, node } = process.versions;
   const runtime = bun ? `Bun ${bun}` : deno ? `Deno ${deno}` : `Node ${node}`;
   throw new Error(
-    `nestjs-fenced-lock needs Node 26 or later, or a current version of Bun or Deno, but this is ${runtime}. Update it.`,
+    `nestjs-fenced-lock needs Node 26 or later, or a current version of Bun or Deno, but this is ${runtime}. Update that runtime.`,
   );
 }
 
