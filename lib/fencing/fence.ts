@@ -123,7 +123,3 @@ export function isClaimed(stored: unknown, resource: string, token: number, plac
   if (latest > token) throw new StaleTokenError(resource, token, { token: latest, place });
   return String(stored) === String(token);
 }
-
-export function hasMethods(value: unknown, ...names: string[]): boolean {
-  return names.every((name) => typeof (value as Record<string, unknown> | undefined)?.[name] === 'function');
-}

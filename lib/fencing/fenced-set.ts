@@ -1,8 +1,9 @@
 import { createHash } from 'node:crypto';
+import { hasMethods } from '../common/has-methods.js';
 import { toMs, type Duration } from '../common/duration.js';
 import { LockOptionsError } from '../common/errors.js';
 import { quote } from '../common/redact.js';
-import { hasMethods, isClaimed, tokenOf, type FencingLock } from './fence.js';
+import { isClaimed, tokenOf, type FencingLock } from './fence.js';
 
 /** A client of ioredis or iovalkey, for a single Redis, a Sentinel group or a Cluster. */
 export interface ScriptingClient {

@@ -1,7 +1,7 @@
 import { types } from 'node:util';
+import { hasMethods } from '../../common/has-methods.js';
 import type { TransactionWatch } from '../transactions/transaction-watch.js';
 import { hasCode, IN_FAILED_TRANSACTION, MYSQL_ROLLBACKS, PRISMA_WRITE_CONFLICT } from '../database-errors.js';
-import { hasMethods } from '../fence.js';
 import { intercept, type Interceptor } from '../transactions/interceptors.js';
 
 // If the application catches an error, its library can report a commit although the server has rolled back.

@@ -1,4 +1,4 @@
-import { hasMethods } from '../fence.js';
+import { hasMethods } from '../../common/has-methods.js';
 import { dialectOfSyntax, forDriver, requireTransaction, type SqlSession } from '../sql-session.js';
 import type { Guard } from '../transactions/database.js';
 import { forMethods, intercept, type Interceptor } from '../transactions/interceptors.js';

@@ -1,5 +1,6 @@
+import { hasMethods } from '../../common/has-methods.js';
 import { LockOptionsError } from '../../common/errors.js';
-import { hasMethods, type Claim } from '../fence.js';
+import type { Claim } from '../fence.js';
 import { dialectOf, requireTransaction, type SqlSession } from '../sql-session.js';
 import type { Database } from '../transactions/database.js';
 import { forMethods, intercept } from '../transactions/interceptors.js';

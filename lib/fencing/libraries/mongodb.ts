@@ -1,7 +1,8 @@
+import { hasMethods } from '../../common/has-methods.js';
 import { LockOptionsError } from '../../common/errors.js';
 import { pauseAfterConflict } from '../claim-conflicts.js';
 import { hasCode } from '../database-errors.js';
-import { hasMethods, isClaimed, TABLE, type Claim } from '../fence.js';
+import { isClaimed, TABLE, type Claim } from '../fence.js';
 import type { Database, Failure, Guard } from '../transactions/database.js';
 import { createHandle, forMethods } from '../transactions/interceptors.js';
 import { ONLY_THE_GUARD_MAY_END } from '../transactions/statement-gate.js';

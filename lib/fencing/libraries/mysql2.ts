@@ -1,4 +1,4 @@
-import { hasMethods } from '../fence.js';
+import { hasMethods } from '../../common/has-methods.js';
 import { claimInSql } from '../sql-claim.js';
 import { requireTransaction, type SqlSession } from '../sql-session.js';
 import type { Database, Guard, LibraryOptions } from '../transactions/database.js';

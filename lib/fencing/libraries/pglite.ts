@@ -1,4 +1,4 @@
-import { hasMethods } from '../fence.js';
+import { hasMethods } from '../../common/has-methods.js';
 import type { Guard } from '../transactions/database.js';
 import { createHandle, forMethods } from '../transactions/interceptors.js';
 import { SqlGuard } from '../transactions/sql-guard.js';

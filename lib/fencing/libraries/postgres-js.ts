@@ -1,6 +1,6 @@
+import { hasMethods } from '../../common/has-methods.js';
 import { LockOptionsError } from '../../common/errors.js';
 import { hasCode } from '../database-errors.js';
-import { hasMethods } from '../fence.js';
 import { dialectOf, forDriver, requireTransaction, type SqlDialect, type SqlSession } from '../sql-session.js';
 import type { Failure, Guard, LibraryOptions } from '../transactions/database.js';
 import { createHandle, forMethods, intercept, type Interceptor } from '../transactions/interceptors.js';

@@ -1,6 +1,6 @@
+import { hasMethods } from '../../common/has-methods.js';
 import { LockOptionsError } from '../../common/errors.js';
 import { hasCode } from '../database-errors.js';
-import { hasMethods } from '../fence.js';
 import { requireTransaction, type SqlSession } from '../sql-session.js';
 import type { Database, Guard } from '../transactions/database.js';
 import { intercept, type Interceptor } from '../transactions/interceptors.js';

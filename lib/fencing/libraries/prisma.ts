@@ -1,6 +1,6 @@
+import { hasMethods } from '../../common/has-methods.js';
 import { LockOptionsError } from '../../common/errors.js';
 import { hasCode, MYSQL_ROLLBACKS, PRISMA_WRITE_CONFLICT } from '../database-errors.js';
-import { hasMethods } from '../fence.js';
 import { dialectOf, forDriver, requireTransaction, type SqlSession } from '../sql-session.js';
 import { FailedCommit, type Guard, type LibraryOptions } from '../transactions/database.js';
 import { intercept, type Interceptor } from '../transactions/interceptors.js';

@@ -1,4 +1,4 @@
-import { hasMethods } from '../fence.js';
+import { hasMethods } from '../../common/has-methods.js';
 import { dialectOf, numberParameters, requireTransaction, type SqlSession } from '../sql-session.js';
 import type { Database, Guard } from '../transactions/database.js';
 import { forMethods, intercept } from '../transactions/interceptors.js';

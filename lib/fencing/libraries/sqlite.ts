@@ -1,4 +1,4 @@
-import { hasMethods } from '../fence.js';
+import { hasMethods } from '../../common/has-methods.js';
 import { requireTransaction, type SqliteDatabase, type SqlSession } from '../sql-session.js';
 import type { Database, Guard } from '../transactions/database.js';
 import { openCalls } from '../transactions/guarded-transaction.js';

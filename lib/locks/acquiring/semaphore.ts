@@ -47,15 +47,13 @@ export class Semaphores {
   }
 
   wait(key: string, caller: SlotCaller): Wait {
-    const queue =
-      this.#queues.get(key) ??
+    const createQueue = (): SlotQueue =>
       new SlotQueue(key, {
         ...this.context,
         search: (settings, isNeeded) => this.search(key, settings, isNeeded),
         onEmpty: () => this.#queues.delete(key),
       });
-    this.#queues.set(key, queue);
-    return queue.join(caller);
+    return this.#queues.getOrInsertComputed(key, createQueue).join(caller);
   }
 }
 

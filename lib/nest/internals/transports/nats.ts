@@ -1,5 +1,6 @@
+import { hasMethods } from '../../../common/has-methods.js';
 import { patch } from '../../../common/patch.js';
-import { hasMethods, UNKNOWN_ENVELOPE, type Transport } from './transport.js';
+import { UNKNOWN_ENVELOPE, type Transport } from './transport.js';
 
 interface Subscription {
   /** Unsubscribes, but still delivers the messages that are on their way. */
