@@ -4,9 +4,9 @@ import * as bullMq from '@nestjs/bullmq';
 import { Test } from '@nestjs/testing';
 import { DistributedLockModule, LockBusyError, MemoryStore } from 'nestjs-fenced-lock';
 import { AsyncResource } from 'node:async_hooks';
-import { ApplicationShutdown } from '../../../lib/nest/lifecycle/application-shutdown.js';
-import { onTestFinished } from '../../support/on-test-finished.js';
-import { RedisServer } from '../../support/servers/redis-server.js';
+import { ApplicationShutdown } from '../../lib/nest/lifecycle/application-shutdown.js';
+import { onTestFinished } from '../support/on-test-finished.js';
+import { RedisServer } from '../support/servers/redis-server.js';
 
 let redis: RedisServer;
 beforeAll(async () => void (redis = await RedisServer.start()));
