@@ -26,7 +26,8 @@ export function patch<T extends object, K extends keyof T>(target: T, name: K, a
   const replacement = new Proxy(original, {
     apply(method, self: T, args: Parameters<MethodOf<T, K>>): unknown {
       function call(this: unknown, ...actual: unknown[]): any {
-        return Reflect.apply(method, this ?? self, actual);
+        // A bundle can lack strict mode, which gives a plain call the global object.
+        return Reflect.apply(method, this === undefined || this === globalThis ? self : this, actual);
       }
       return isActive ? around.call(self, call, ...args) : call(...args);
     },
