@@ -27,7 +27,7 @@ export function patch<T extends object, K extends keyof T>(target: T, name: K, a
     apply(method, self: T, args: Parameters<MethodOf<T, K>>): unknown {
       function call(this: unknown, ...actual: unknown[]): any {
         // A bundle can lack strict mode, which gives a plain call the global object.
-        return Reflect.apply(method, this === undefined || this === globalThis ? self : this, actual);
+        return Reflect.apply(method, (this ?? globalThis) === globalThis ? self : this, actual);
       }
       return isActive ? around.call(self, call, ...args) : call(...args);
     },

@@ -12,6 +12,7 @@ describe('A patched method', () => {
   it.each([
     ['keeps its object', undefined, 'own'],
     ['keeps it in a bundle without strict mode, where a plain call has the global object', globalThis, 'own'],
+    ['keeps it if `AsyncLocalStorage` calls it with null', null, 'own'],
     ['can get another object', named('other'), 'other'],
   ])('%s', (_, receiver, name) => {
     const target = named('own');
