@@ -103,7 +103,7 @@ export class Borrowing {
   /** Resolves with undefined if a keeper has got one of the keys meanwhile. */
   async #acquireUnlessKept(keys: Keys, settings: LockSettings, source: KeySource): Promise<HeldLock | undefined> {
     const isKept = (): boolean => keys.some((key) => this.#lockOf(key));
-    const stops = this.#around.map((kept) => kept.onLent(() => isKept() && source.stop(NOW_KEPT)));
+    const stops = this.#around.map((kept) => kept.onLent(keys, () => isKept() && source.stop(NOW_KEPT)));
     try {
       return await source.acquire(keys, settings);
     } catch (error) {

@@ -45,6 +45,13 @@ export interface KeepingContext {
   readonly releasing: Map<string, Promise<unknown>>;
 }
 
+/** A call that asks the store for keys which it would rather borrow. */
+interface KeyWaiter {
+  /** Rises with each call. */
+  readonly id: number;
+  readonly notify: () => void;
+}
+
 /** The keys of one manager that one keeper has, and the markers that wait for its success. */
 export class KeptKeys {
   /** For the calls that borrow these keys. */
@@ -53,9 +60,10 @@ export class KeptKeys {
   readonly #locks = new Map<string, HeldLock>();
   readonly #releases = new Map<HeldLock, HolderRelease>();
   readonly #markers: PendingMarker[] = [];
-  /** By the first key and each name of their work, because an import can have thousands. */
+  /** By each name of their work, with the first key and with all keys, because an import can have thousands. */
   readonly #markersByName = new Map<string, PendingMarker[]>();
-  readonly #waiters = new Set<() => void>();
+  readonly #waitersByKey = new Map<string, Set<KeyWaiter>>();
+  #lastWaiterId = 0;
   #group: TaskGroup | undefined;
 
   constructor(
@@ -79,8 +87,11 @@ export class KeptKeys {
   /** Lets calls borrow the keys of a lock, without delaying its release. */
   lend(lock: HeldLock, group: TaskGroup): void {
     this.#group = group;
-    for (const key of lock.keys) this.#locks.set(lock.slots === undefined ? key : semaphoreOf(key), lock);
-    for (const notify of [...this.#waiters]) notify();
+    const keys = lock.slots === undefined ? lock.keys : lock.keys.map(semaphoreOf);
+    for (const key of keys) this.#locks.set(key, lock);
+    const waiters = new Set(keys.flatMap((key) => [...(this.#waitersByKey.get(key) ?? [])]));
+    // The calls take their turns in the order of these notifications.
+    for (const { notify } of [...waiters].sort((one, other) => one.id - other.id)) notify();
   }
 
   /** The lock lasts until the end of the keeper, unless `maxHold`, a shutdown or a fault ends it before. */
@@ -93,23 +104,30 @@ export class KeptKeys {
     this.lend(lock, group);
   }
 
-  /** Calls `listener` when further keys can be borrowed. Returns a function that removes it. */
-  onLent(listener: () => void): () => void {
-    this.#waiters.add(listener);
-    return () => void this.#waiters.delete(listener);
+  /** Calls `listener` when one of these keys can be borrowed. Returns a function that removes it. */
+  onLent(keys: readonly string[], listener: () => void): () => void {
+    const waiter = { id: ++this.#lastWaiterId, notify: listener };
+    for (const key of keys) this.#waitersByKey.getOrInsertComputed(key, () => new Set()).add(waiter);
+    return () => {
+      for (const key of keys) {
+        const waiters = this.#waitersByKey.get(key);
+        waiters?.delete(waiter);
+        if (waiters?.size === 0) this.#waitersByKey.delete(key);
+      }
+    };
   }
 
   addMarker(marker: PendingMarker): void {
+    const { lock, settings } = marker;
     this.#markers.push(marker);
-    for (const name of namesOf(marker.lock.key, marker.settings))
+    for (const name of [...namesOf(lock.key, settings), ...namesOf(lock.keys, settings)])
       this.#markersByName.getOrInsert(name, []).push(marker);
   }
 
   /** Whether the keeper has this work already, although the store has no marker yet. */
   hasDone(keys: readonly string[], settings: LockSettings): boolean {
-    const isSame = ({ lock, isUndone }: PendingMarker): boolean =>
-      !isUndone && (settings.usesFirstKeyOnly === true || JSON.stringify(lock.keys) === JSON.stringify(keys));
-    return namesOf(keys[0]!, settings).some((name) => this.#markersByName.get(name)?.some(isSame));
+    const names = namesOf(settings.usesFirstKeyOnly ? keys[0]! : keys, settings);
+    return names.some((name) => this.#markersByName.get(name)?.some(({ isUndone }) => !isUndone));
   }
 
   async #end(): Promise<void> {
@@ -162,6 +180,6 @@ export function ownerOf({ keys, owner, owners }: HeldLock, key: string): string 
   return owners?.[keys.indexOf(key)] ?? owner;
 }
 
-function namesOf(key: string, { once, aliases = [] }: LockSettings): string[] {
-  return [once, ...aliases].map((name) => JSON.stringify([key, name]));
+function namesOf(keys: string | readonly string[], { once, aliases = [] }: LockSettings): string[] {
+  return [once, ...aliases].map((name) => JSON.stringify([keys, name]));
 }
