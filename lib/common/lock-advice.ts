@@ -20,6 +20,10 @@ export function adviseOnBusyKey(
   return advice.join(' ');
 }
 
+export function describeWaitLimit(waiting: number): string {
+  return `This call can't wait, because ${waiting} calls of this process already wait for locks. That is the limit for all keys together, unless \`maxWaiting\` is higher.`;
+}
+
 export const TURNS_IN_A_CIRCLE =
   'Calls that share a lock take turns, and two of them wait for each other, because each has a key that the other needs. ' +
   'Let each of them ask for all its keys at once, or await them one after the other.';

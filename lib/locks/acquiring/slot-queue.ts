@@ -80,10 +80,13 @@ export class SlotQueue {
       reject(reason);
     };
     const call: SlotCall = { ...caller, number: ++this.#arrivals, resolve, stop };
+    const mustWait = this.#waiting !== undefined || size >= settings.slots!;
+    const refusal = mustWait ? this.context.waiters.limit.admit(call, this.key, this.#latestFailure) : undefined;
+    if (refusal) throw refusal;
     this.#calls.add(call);
     this.context.waiters.signals.add(settings.signal, call);
     this.#startTimer(call, this.context.runtime.clock.monotonic() + settings.waitMs);
-    if (this.#waiting || size >= settings.slots!) call.onWait();
+    if (mustWait) call.onWait();
     else {
       this.#unreported.add(call);
       this.#send();
@@ -93,6 +96,12 @@ export class SlotQueue {
 
   get #first(): SlotCall | undefined {
     return this.#calls.values().next().value;
+  }
+
+  /** The waits have newer answers than the last search. */
+  get #latestFailure(): FailedAttempt | undefined {
+    const [key] = this.#waits.keys();
+    return (key === undefined ? undefined : this.context.waiters.lastFailureOf(key)) ?? this.#failure;
   }
 
   #leading(count: number): SlotCall[] {
@@ -164,7 +173,9 @@ export class SlotQueue {
     this.#waiting ??= { settings: { ...settings, ...WITHOUT_LIMITS }, keys: slotKeys(this.key, settings.slots!) };
     for (const each of this.#unreported) {
       this.#unreported.delete(each);
-      runInBackground(each.onWait);
+      const refusal = this.context.waiters.limit.admit(each, this.key, failure);
+      if (refusal) each.stop(refusal);
+      else runInBackground(each.onWait);
     }
   }
 
@@ -207,6 +218,7 @@ export class SlotQueue {
     this.#overdue.delete(call);
     this.#unreported.delete(call);
     call.cancelTimer?.();
+    this.context.waiters.limit.remove(call);
     this.context.waiters.signals.remove(call.settings.signal, call);
     const first = this.#first;
     if (!first || (this.#waiting && !fits(this.#waiting.settings, first.settings))) this.#waiting = undefined;
