@@ -11,6 +11,8 @@ const call = inPlainNode<typeof import('./run-scenario.js')>(new URL('./run-scen
 
 /** `npm run simulate` runs many more seeds. */
 const MOST_QUICK_RUNS = 5;
+/** Only a fifth of the seeds of this scenario move a lock, so five seeds often miss that. */
+const MORE_QUICK_RUNS: Partial<Record<string, number>> = { 'failover with reboots': 20 };
 /** A mutation that needs more seeds is only tried in a thorough run. */
 const MOST_QUICK_MUTATION_RUNS = 100;
 
@@ -30,7 +32,7 @@ interface Campaign {
 function testCampaign({ scenarios, minGrantsPerRun, checkCoverage }: Campaign): void {
   it.each(scenarios.SCENARIOS)('violates no invariant: $name', async (scenario) => {
     const { name, runs: allRuns } = scenario;
-    const runs = IS_THOROUGH ? allRuns : Math.min(allRuns, MOST_QUICK_RUNS);
+    const runs = IS_THOROUGH ? allRuns : Math.min(allRuns, MORE_QUICK_RUNS[name] ?? MOST_QUICK_RUNS);
     const result = await call('run', name, 100_001, runs);
     expect(await call('explain', name, result)).toBe('');
     expect(result.grants).toBeGreaterThan((scenario.minGrantsPerRun ?? minGrantsPerRun) * runs);
