@@ -6,6 +6,10 @@ import type { WithJobClass } from '../internals/awaited-jobs.js';
 export interface QueueJob {
   readonly id?: string;
   readonly queueName?: string;
+  /** When the job was created. */
+  readonly timestamp?: number;
+  readonly priority?: number;
+  readonly opts?: { readonly priority?: number };
   /** Set while a worker has the job. */
   readonly token: string;
   readonly attemptsStarted: number;
@@ -14,10 +18,18 @@ export interface QueueJob {
   /** The worker that has the job. */
   readonly queue?: WithJobClass & {
     readonly opts?: { readonly maxStartedAttempts?: number; readonly maxStalledCount?: number };
+    on?(event: 'active', listener: (job: QueueJob) => void): unknown;
   };
   moveToDelayed(timestamp: number, token: string): Promise<void>;
   /** Ends the delay. Rejects if the job is not delayed. */
   promote?(): Promise<void>;
+  isActive?(): Promise<boolean>;
+  /** With `lifo`, it moves a waiting job before the others of its priority. */
+  changePriority?(options: { priority: number; lifo: boolean }): Promise<void>;
+}
+
+interface JobClass {
+  fromId?(queue: unknown, id: string | undefined): Promise<QueueJob | undefined>;
 }
 
 const POSTPONE_BACKOFF = new Backoff(500, 30_000);
@@ -44,6 +56,37 @@ export function canPostpone(job: unknown): job is QueueJob {
 /** BullMQ counts a postponed start too, and fails a job for good that has too many. */
 export function hasLimitedStarts(job: QueueJob): boolean {
   return Boolean(job.queue?.opts?.maxStartedAttempts);
+}
+
+/** False for the job of a test, which has no queue that could say what has become of it. */
+export function canFollow(job: QueueJob): boolean {
+  return job.queue !== undefined && typeof (job.constructor as JobClass | undefined)?.fromId === 'function';
+}
+
+/** Whether a postponed job still exists, and no worker has started it again. False if the queue can't tell. */
+export async function isStillQueued(job: QueueJob): Promise<boolean> {
+  try {
+    const stored = await (job.constructor as JobClass).fromId!(job.queue, job.id);
+    return stored?.attemptsStarted === job.attemptsStarted;
+  } catch {
+    return false;
+  }
+}
+
+/** Whether a worker has the job. False if the queue can't tell. */
+export async function isActive(job: QueueJob): Promise<boolean> {
+  return (await job.isActive?.().catch(() => false)) ?? false;
+}
+
+/**
+ * Makes a postponed job the next one of its queue. A promotion alone puts it at the end, behind all the jobs that wait
+ * for it, and each of these would be postponed once more. Never rejects.
+ */
+export async function moveToFront(job: QueueJob): Promise<void> {
+  // This fails for a job that is due and waits already, and both steps fail for a removed one.
+  await job.promote?.().catch(() => undefined);
+  const priority = job.priority ?? job.opts?.priority ?? 0;
+  await job.changePriority?.({ priority, lifo: true }).catch(() => undefined);
 }
 
 /** Gives the job back to its queue, and returns the error with which the processor must end. */

@@ -23,6 +23,16 @@ class Careless extends WorkerHost {
   }
 }
 
+@Processor('chats', { concurrency: 5 })
+class Chats extends WorkerHost {
+  readonly answered: string[] = [];
+
+  @WithLock('chat')
+  async process(job: Job): Promise<void> {
+    this.answered.push(job.name);
+  }
+}
+
 describe('BullMQ processors', () => {
   const store = new MemoryStore();
   let redis: TestRedis;
@@ -36,14 +46,14 @@ describe('BullMQ processors', () => {
     const module = await Test.createTestingModule({
       imports: [
         BullModule.forRoot({ connection }),
-        BullModule.registerQueue({ name: 'mails' }, { name: 'careless' }),
+        BullModule.registerQueue({ name: 'mails' }, { name: 'careless' }, { name: 'chats' }),
         DistributedLockModule.forRoot({ store }),
       ],
-      providers: [Mails, Careless],
+      providers: [Mails, Careless, Chats],
     }).compile();
     module.useLogger(false);
     app = await module.init();
-    events = ['mails', 'careless'].map((name) => new QueueEvents(name, { connection }));
+    events = ['mails', 'careless', 'chats'].map((name) => new QueueEvents(name, { connection }));
     await Promise.all(events.map((each) => each.waitUntilReady()));
   });
 
@@ -69,6 +79,22 @@ describe('BullMQ processors', () => {
     await postponed;
     await lock.release();
     await expect(processed).resolves.toContain('mail:ada');
+  });
+
+  it('start the jobs of one key in the order in which they have arrived, except for a removed one', async () => {
+    const queue = app.get<Queue>(getQueueToken('chats'));
+    const lock = await new LockManager(store).acquire('chat');
+    const jobs: Job[] = [];
+    for (const name of '1234567') {
+      const job = await queue.add(name, {});
+      // A job that is due again meanwhile is active for a moment, and can't be removed then.
+      while (!(await job.isDelayed()) || (name === '3' && (await queue.remove(job.id!)) === 0));
+      if (name !== '3') jobs.push(job);
+    }
+    await lock.release();
+    jobs.push(await queue.add('8', {}));
+    await Promise.all(jobs.map((job) => job.waitUntilFinished(events[2]!)));
+    expect(app.get(Chats).answered.join('')).toBe('1245678');
   });
 
   it('fail a job instead of overwriting an argument of BullMQ', async () => {
