@@ -24,6 +24,13 @@ export function describeWaitLimit(waiting: number): string {
   return `This call can't wait, because ${waiting} calls of this process already wait for locks. That is the limit for all keys together, unless \`maxWaiting\` is higher.`;
 }
 
+export const END_OF_DEFAULT_WAIT =
+  'The call has given up, because the holder may be waiting for a row, a worker or something else that its caller has. ' +
+  'If the holder only takes that long, give the call a longer `wait`.';
+
+export const DEADLOCK_REMEDY =
+  'This call fails, so that the others can go on. Repeat its work. To avoid this, take nested locks in the same order everywhere, or all in one call.';
+
 export const TURNS_IN_A_CIRCLE =
   'Calls that share a lock take turns, and two of them wait for each other, because each has a key that the other needs. ' +
   'Let each of them ask for all its keys at once, or await them one after the other.';

@@ -6,6 +6,7 @@ import type { Semaphores } from './acquiring/semaphore.js';
 import type { StalledHolders } from './acquiring/stalled-holders.js';
 import type { Waiters } from './acquiring/waiters.js';
 import type { CompletedWork } from './completed-work.js';
+import type { Deadlocks } from './deadlocks/deadlocks.js';
 import type { ForcedReleases } from './holding/forced-releases.js';
 import type { LeaseCheck } from './holding/lease-check.js';
 import type { CallTracer, LockEventReporter } from './lock-events.js';
@@ -32,6 +33,7 @@ export interface LockCallContext {
   readonly reporter: LockEventReporter;
   readonly warnings: LockWarnings;
   readonly keepers: Keepers;
+  readonly deadlocks: Deadlocks;
   readonly forcedReleases: ForcedReleases;
   readonly stalledHolders: StalledHolders;
 }

@@ -45,6 +45,7 @@ export class LockWarnings {
   /** Locks whose last renewal failed. Renewals are retried often, so only the first failure is logged. */
   readonly #notRenewed = new Set<HeldLock>();
   readonly #warnOnce = logOnce((message) => this.log(message));
+  readonly #longWaits = new Map<string, { count: number }>();
   #futureTokenLoggedAt = Number.NEGATIVE_INFINITY;
 
   constructor(private readonly log: (message: string) => void) {}
@@ -127,6 +128,13 @@ export class LockWarnings {
         'With a `fallback`, the clocks can be right, because each failover also moves the tokens ahead. ' +
         'If the store loses its data before that time, guarded writes are refused until you delete the tokens that they have stored (see docs/guarded-transactions.md).',
     );
+  }
+
+  /** Warns once for all calls that wait for the key together. Returns the function that must be called when the wait ends. */
+  waitsForLong(key: string, message: string): () => void {
+    const waits = this.#longWaits.getOrInsert(key, { count: 0 });
+    if (waits.count++ === 0) this.log(message);
+    return () => void (--waits.count === 0 && this.#longWaits.delete(key));
   }
 
   /** Must be called when a lock was renewed or has ended. */

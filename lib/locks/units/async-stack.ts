@@ -17,6 +17,11 @@ export async function isAwaitedBy(outer: LockScope, how?: Awaiting): Promise<boo
   return depth > 0 && awaitingCalls >= depth;
 }
 
+/** Resolves with the number of scopes that are known to await the calling code. These are the innermost ones. */
+export function countAwaitingScopes(): Promise<number> {
+  return countAwaitingCalls(SCOPE_RUNNER);
+}
+
 /**
  * Counts the calls of an async function that are known to await the calling code. Units can't tell, because work
  * can start a call without awaiting it. An async stack trace can: it lists the functions that await a call. It ends at

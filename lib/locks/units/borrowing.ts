@@ -163,7 +163,7 @@ export class Borrowing {
       return await source.wait(borrow(), (reason) => stopped.abort(reason));
     } catch (error) {
       await giveBack();
-      const waitedMs = Math.max(settings.waitMs, settings.ttlMs);
+      const waitedMs = Math.max(settings.ownWaitMs ?? settings.waitMs, settings.ttlMs);
       throw error instanceof LockReentryError ? new LockBusyError(keys[0], undefined, waitedMs) : error;
     }
   }

@@ -1,14 +1,23 @@
 import { AsyncResource } from 'node:async_hooks';
-import { msUntil } from '../../common/deadline.js';
-import { LockBusyError, LockShutdownError, type LockError } from '../../common/errors.js';
-import type { Keys } from '../acquiring/acquirer.js';
-import type { HeldLock } from '../holding/held-lock.js';
+import { LockBusyError, type LockError } from '../../common/errors.js';
+import { formatDuration } from '../../common/format-duration.js';
+import { END_OF_DEFAULT_WAIT } from '../../common/lock-advice.js';
+import { slotKeys } from '../../common/lock-key.js';
+import type { FailedAttempt, Keys } from '../acquiring/acquirer.js';
 import { isReleased } from '../holding/reentrancy.js';
 import type { LockCallContext } from '../lock-call-context.js';
 import type { LockSettings } from '../lock.options.js';
-import { isOpen } from './keeper.js';
+import { awaitingUnits, findAwaitingKeepers } from './awaiting.js';
+import { hasHandle } from './handles.js';
 import { findScope } from './lock-scope.js';
 import { currentUnits, type Unit, type Units } from './unit.js';
+
+/** For how many ttls one holder may keep the key, if other work can be waiting for the call. */
+const TTLS_OF_A_HOLDER = 10;
+/** A transaction keeps a connection and its rows, so it waits less. But it outlasts the pause of Redis after a restart. */
+const TTLS_OF_A_HOLDER_IN_TRANSACTION = 1;
+const TTLS_OF_AN_OUTAGE_IN_TRANSACTION = 2;
+const LOOKS_PER_TTL = 4;
 
 /** Returns the innermost unit that says what becomes of a refusal, such as a listener, unless it has ended. */
 export function findHandler(units: Units = currentUnits()): Unit | undefined {
@@ -21,81 +30,119 @@ export function waitsByDefault({ hasOwnWait }: LockSettings, handler = findHandl
   return handler?.waitsByDefault === true && !hasOwnWait;
 }
 
-/** The locks that handlers have taken. No unit shows who has one from `acquire`. */
-const handlerOfLock = new WeakMap<HeldLock, Unit>();
-
 /**
- * A call for a lock that a handler makes. If nobody would repeat it, it waits without a limit. But a caller that holds a
- * lock or is inside of a keeper may await it, while the holder of its key waits for that caller. So it then ends after one ttl.
+ * The wait of a call that nobody would repeat. It has a limit only if other work can be waiting for the call, because
+ * that can be a deadlock which no lock shows, as with a row or the only slot of a worker. See docs/messages.md#calls-that-wait.
  */
-export class HandlerCall {
+export class DefaultWait {
   readonly settings: LockSettings;
+  readonly #caller = new AsyncResource('LockCall');
+  readonly #startedAt: number;
+  #looks = 0;
+  /** Undefined if the store names no single holder. */
+  #holder: string | undefined;
+  /** How many looks have found that holder again. Timers can be late, but never early. */
+  #looksAtHolder = 0;
+  #looksAtOutage = 0;
   #cancelTimer: (() => void) | undefined;
+  #endWarning: (() => void) | undefined;
   #timeout: LockError | undefined;
+  #hasEnded = false;
 
   /** @param stop ends the wait of the call with this error */
   constructor(
     private readonly context: LockCallContext,
     private readonly handler: Unit,
     private readonly keys: Keys,
-    given: LockSettings,
+    private readonly given: LockSettings,
     private readonly stop: (error: LockError) => void,
   ) {
-    this.settings = waitsByDefault(given, handler) ? this.#withoutLimit(given) : given;
+    this.#startedAt = context.runtime.clock.monotonic();
+    const onMustWait = (): void => {
+      if (!this.#cancelTimer) this.#begin();
+      given.onMustWait?.();
+    };
+    this.settings = { ...given, waitMs: Number.POSITIVE_INFINITY, ownWaitMs: given.waitMs, onMustWait };
   }
 
   throwIfTimedOut(): void {
     if (this.#timeout) throw this.#timeout;
   }
 
-  granted(lock: HeldLock): void {
+  end(): void {
+    this.#hasEnded = true;
     this.#cancelTimer?.();
-    handlerOfLock.set(lock, this.handler);
+    this.#endWarning?.();
   }
 
-  refused(error: unknown): void {
-    this.#cancelTimer?.();
-    this.handler.callRefused?.(error, this.settings);
+  #begin(): void {
+    this.#holder = this.#holderIn(this.#lastFailure);
+    this.#lookLater();
   }
 
-  abandoned(): void {
-    this.handler.callAbandoned?.(new LockShutdownError(this.keys[0]));
+  #lookLater(): void {
+    if (this.#hasEnded) return;
+    const look = (): void => void this.#caller.runInAsyncScope(() => this.#look());
+    this.#cancelTimer = this.context.runtime.timers.start(look, Math.ceil(this.given.ttlMs / LOOKS_PER_TTL));
   }
 
-  #withoutLimit(given: LockSettings): LockSettings {
-    const { clock, timers } = this.context.runtime;
-    const startedAt = clock.monotonic();
+  async #look(): Promise<void> {
+    const failure = this.#lastFailure;
+    this.#count(failure);
+    this.#lookLater();
+    if (++this.#looks < LOOKS_PER_TTL) return;
+    const waitedMs = Math.round(this.context.runtime.clock.monotonic() - this.#startedAt);
+    const toError = (): LockError => failure?.error(waitedMs) ?? new LockBusyError(this.keys[0], undefined, waitedMs);
+    // The log has its own lines for an outage.
+    if (failure?.kind !== 'unavailable') this.#endWarning ??= this.#warn(toError(), waitedMs);
     // The `wait` of the module is meant to make calls wait longer, so it never shortens this one.
-    const limitMs = Math.max(given.ttlMs, given.waitMs);
-    const caller = new AsyncResource('LockCall');
-    const onLimit = (): void => {
-      if (caller.runInAsyncScope(() => this.#isCallerHolding(startedAt))) this.#timeOut(limitMs);
-    };
-    const onMustWait = (): void => {
-      this.#cancelTimer ??= timers.start(onLimit, msUntil(clock, startedAt + limitMs));
-      given.onMustWait?.();
-    };
-    return { ...given, waitMs: Number.POSITIVE_INFINITY, onMustWait };
-  }
-
-  #isCallerHolding(startedAt: number): boolean {
-    const { handler } = this;
-    const { keepers, shutdown } = this.context;
-    // A leader keeps its key anyway, so nobody waits for the end of its work.
-    if (findScope(({ handle, lock }) => !lock.isElection && !isReleased(handle) && !handle.loss)) return true;
-    const mayBelongToCaller = (lock: HeldLock): boolean =>
-      lock.heldSince.monotonic <= startedAt && (handler.canBeAwaitedByParent || handlerOfLock.get(lock) === handler);
-    // No unit shows who has a lock from `acquire`, or one that a keeper in an argument has.
-    const isUnseen = (lock: HeldLock): boolean => !lock.hasScope || keepers.hasKept(lock);
-    const unseen = [...shutdown.heldLocks].filter((lock) => isUnseen(lock) && !lock.isElection && !lock.loss);
-    if (unseen.some(mayBelongToCaller)) return true;
-    const passed = handler.findPassedKeepers?.() ?? [];
-    return passed.some(isOpen) || keepers.findAround(currentUnits(), this.settings).length > 0;
-  }
-
-  #timeOut(waitedMs: number): void {
-    const failure = this.keys.map((key) => this.context.waiters.lastFailureOf(key)).find(Boolean);
-    this.#timeout = failure?.error(waitedMs) ?? new LockBusyError(this.keys[0], undefined, waitedMs);
+    if (waitedMs < this.given.waitMs || !(await this.#isOverLimit()) || this.#hasEnded) return;
+    const error = toError();
+    this.#timeout = error instanceof LockBusyError ? error.replaceAdvice(END_OF_DEFAULT_WAIT) : error;
     this.stop(this.#timeout);
+  }
+
+  #count(failure: FailedAttempt | undefined): void {
+    if (failure?.kind === 'unavailable') return void this.#looksAtOutage++;
+    const holder = this.#holderIn(failure);
+    this.#looksAtHolder = holder === this.#holder ? this.#looksAtHolder + 1 : 0;
+    this.#holder = holder;
+    this.#looksAtOutage = 0;
+  }
+
+  get #lastFailure(): FailedAttempt | undefined {
+    const { slots } = this.given;
+    for (const key of slots === undefined ? this.keys : slotKeys(this.keys[0], slots)) {
+      const failure = this.context.waiters.lastFailureOf(key);
+      if (failure) return failure;
+    }
+    return undefined;
+  }
+
+  #holderIn(failure: FailedAttempt | undefined): string | undefined {
+    return this.given.slots === undefined ? failure?.owner : undefined;
+  }
+
+  async #isOverLimit(): Promise<boolean> {
+    const [holderTtls, outageTtls] = [this.#looksAtHolder / LOOKS_PER_TTL, this.#looksAtOutage / LOOKS_PER_TTL];
+    if (holderTtls >= TTLS_OF_A_HOLDER && this.#canBlockOtherWork()) return true;
+    if (holderTtls < TTLS_OF_A_HOLDER_IN_TRANSACTION && outageTtls < TTLS_OF_AN_OUTAGE_IN_TRANSACTION) return false;
+    return (await findAwaitingKeepers(this.context.keepers, currentUnits(), this.given)).length > 0;
+  }
+
+  #canBlockOtherWork(): boolean {
+    const units = awaitingUnits(currentUnits());
+    // A leader keeps its key anyway, so nobody waits for the end of its work.
+    if (findScope(({ handle, lock }) => !lock.isElection && !isReleased(handle) && !handle.loss, units)) return true;
+    const blocksWorker = (unit: Unit): boolean =>
+      (unit === this.handler ? unit.limitsFirstWait : unit.isQueueJob) === true;
+    return units.some((unit) => (unit.isOpen && blocksWorker(unit)) || hasHandle(unit) || unit.findLender?.({}));
+  }
+
+  #warn(error: LockError, waitedMs: number): () => void {
+    const who = this.handler.describe?.() ?? 'a listener, a message or a queue job';
+    const situation = error instanceof LockBusyError ? error.situation : error.fullMessage;
+    const message = `A call of ${who} has waited for ${formatDuration(waitedMs)}, and goes on waiting. ${situation}`;
+    return this.context.warnings.waitsForLong(error instanceof LockBusyError ? error.key : this.keys[0], message);
   }
 }

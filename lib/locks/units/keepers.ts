@@ -30,7 +30,7 @@ export class Keepers {
   }
 
   /** Returns the open keepers around a call, those in its arguments first. Must be called in its async context. */
-  findAround(units: Units, { passedKeepers = [] }: LockSettings): ObservedKeeper[] {
+  findAround(units: Units, { passedKeepers = [] }: Pick<LockSettings, 'passedKeepers'>): ObservedKeeper[] {
     const found = [...passedKeepers];
     for (const { keeper } of units) if (keeper) found.push(keeper);
     found.push(...this.#search());

@@ -79,6 +79,11 @@ export class KeptKeys {
     return this.#group;
   }
 
+  /** The lock that it has had for the longest time. */
+  get firstLock(): HeldLock | undefined {
+    return this.#locks.values().next().value;
+  }
+
   lockOf(key: string): HeldLock | undefined {
     const lock = this.#locks.get(key);
     return this.keeper.isOpen && lock && !lock.loss && !lock.isReleased ? lock : undefined;

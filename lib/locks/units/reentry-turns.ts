@@ -62,7 +62,7 @@ export class ReentryTurns {
   }
 
   #wait(handle: object, turn: Turn, key: string, settings: LockSettings, maxWaitMs?: number): Promise<void> {
-    const { waitMs, ttlMs, signal } = settings;
+    const { ttlMs, signal, ownWaitMs: waitMs = settings.waitMs } = settings;
     const busy = (): LockBusyError => new LockBusyError(key, undefined, waitMs);
     if (maxWaitMs === 0) throw busy();
     if (this.#table.closesCircle(turn)) throw new LockReentryError(key, TURNS_IN_A_CIRCLE);

@@ -22,16 +22,27 @@ export interface Unit {
   /** Keeps the keys of the calls inside of it until its end, and lends them to later calls. */
   readonly keeper?: ObservedKeeper;
   /** Returns a keeper that lends its keys to this call, but doesn't keep those of the calls inside of the unit. */
-  findLender?(settings: LockSettings): Keeper | undefined;
+  findLender?(call: Partial<Pick<LockSettings, 'reentrant'>>): Keeper | undefined;
   /** Returns the keepers that it has got in its arguments. They keep no keys, because its calls need not use them. */
   findPassedKeepers?(): readonly ObservedKeeper[];
+
+  // Who waits for it.
+
+  /** Whether the code that has started it doesn't wait for it. */
+  readonly isDetached?: boolean;
+  /** Runs `work` in the async context of that code. Only while it is open. */
+  runInParent?<T>(work: () => T): T | undefined;
 
   // What becomes of a refusal.
 
   /** Whether its calls wait without having asked for it, because nobody would repeat them. */
   readonly waitsByDefault?: boolean;
-  /** Whether the code that has started it may be waiting for it. */
-  readonly canBeAwaitedByParent?: boolean;
+  /** Whether it keeps a slot of a worker, for which the holder of a key can be waiting. Its queue keeps it if it fails. */
+  readonly isQueueJob?: boolean;
+  /** Whether even its first lock has a limit on that wait. */
+  readonly limitsFirstWait?: boolean;
+  /** Names it in the log. */
+  readonly describe?: (() => string) | undefined;
   /** Called when one of its calls has not got its lock. */
   readonly callRefused?: ((error: unknown, settings: LockSettings) => void) | undefined;
   /** Called if the process will probably exit before one of its calls gets this error. */
@@ -83,8 +94,11 @@ export function runInUnits<T>(units: Units, work: () => T): T {
   return storage.run(units, work);
 }
 
-/** Replaces the units of the same class that hold nothing. Otherwise, work that starts its next round would keep all rounds. */
+/** Replaces the units of the same class that it doesn't need. Otherwise, work that starts its next round would keep all rounds. */
 function withInnermost(unit: Unit): Units {
-  const holds = (outer: Unit): boolean => outer.isOpen && (outer.handle ?? outer.keeper) !== undefined;
-  return [unit, ...currentUnits().filter((outer) => outer.constructor !== unit.constructor || holds(outer))];
+  const isNeeded = (outer: Unit): boolean =>
+    outer.constructor !== unit.constructor ||
+    (outer.isOpen && (outer.handle ?? outer.keeper) !== undefined) ||
+    (outer.isDetached === true && !unit.isDetached);
+  return [unit, ...currentUnits().filter(isNeeded)];
 }

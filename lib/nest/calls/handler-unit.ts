@@ -1,10 +1,14 @@
+import { AsyncResource } from 'node:async_hooks';
 import { isPromise } from 'node:util/types';
 import { isInspectable, readValue } from '../../common/passive-reading.js';
 import { findInArguments } from '../../fencing/observed-transactions.js';
 import type { ObservedKeeper } from '../../locks/units/keeper.js';
 import { runInUnit, type Unit } from '../../locks/units/unit.js';
 
-type Traits = Pick<Unit, 'waitsByDefault' | 'canBeAwaitedByParent' | 'callRefused' | 'callAbandoned'>;
+export type Traits = Pick<
+  Unit,
+  'waitsByDefault' | 'isDetached' | 'isQueueJob' | 'limitsFirstWait' | 'describe' | 'callRefused' | 'callAbandoned'
+>;
 
 /**
  * One call of a listener, a message handler or a queue processor. Unless its traits say otherwise, nobody repeats it,
@@ -12,15 +16,18 @@ type Traits = Pick<Unit, 'waitsByDefault' | 'canBeAwaitedByParent' | 'callRefuse
  */
 export class HandlerUnit implements Unit {
   waitsByDefault = true;
-  readonly canBeAwaitedByParent: boolean = false;
-  /** These three are undefined after the end, because code that outlives the handler keeps this object. */
+  readonly isDetached: boolean = true;
+  /** These are undefined after the end, because code that outlives the handler keeps this object. */
+  describe: Unit['describe'];
   callRefused: Unit['callRefused'];
   callAbandoned: Unit['callAbandoned'];
   #args: readonly unknown[] | undefined;
+  #parent: AsyncResource | undefined;
 
   constructor(args: readonly unknown[] = [], traits?: Traits) {
     this.#args = args;
     Object.assign(this, traits);
+    if (this.isDetached) this.#parent = new AsyncResource('LockHandler');
   }
 
   get isOpen(): boolean {
@@ -40,7 +47,11 @@ export class HandlerUnit implements Unit {
   }
 
   end(): void {
-    this.#args = this.callRefused = this.callAbandoned = undefined;
+    this.#args = this.#parent = this.describe = this.callRefused = this.callAbandoned = undefined;
+  }
+
+  runInParent<T>(work: () => T): T | undefined {
+    return this.#parent?.runInAsyncScope(work);
   }
 
   /** An event often carries the transaction of its sender: `emitAsync('paid', { order, manager })`. */

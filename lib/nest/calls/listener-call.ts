@@ -39,7 +39,7 @@ export const listenerCaller: Caller = {
 
 /** The event bus of CQRS. It is like an emitter, but catches the errors of its handlers, and publishes them. */
 export const eventBusCaller: Caller = {
-  call: (call) => callPatiently(call, false),
+  call: (call) => callPatiently(call, true),
 
   onRefused(call, error) {
     if (call.method.onBusy !== 'throw' && isRefusal(error)) reportDropped(call, error);
@@ -49,7 +49,8 @@ export const eventBusCaller: Caller = {
 
 function callListener(call: MethodCall, sender: Sender): unknown {
   senders.set(call, sender);
-  const result = callPatiently(call, mayBeAwaited(call.handler, sender));
+  // The unit that `observeHandlers` has opened for an event knows whether its sender waits.
+  const result = callPatiently(call, sender === undefined && !mayBeAwaited(call.handler, sender));
   if (!(result instanceof Promise) || isOutcomeRead(call.handler, sender)) return result;
   // An unhandled rejection would end the process. Other errors do that without a lock, too.
   return result.catch((error: unknown) => {
@@ -58,11 +59,12 @@ function callListener(call: MethodCall, sender: Sender): unknown {
   });
 }
 
-function callPatiently(call: MethodCall, isAwaitable: boolean): unknown {
+function callPatiently(call: MethodCall, isDetached: boolean): unknown {
   // The scheduler calls such a method too. For an event, `observeHandlers` has opened the unit already.
   if (roleOf(call.method).isScheduled) return callDirectly(call);
   const callAbandoned = (error: LockShutdownError): void => reportDropped(call, error);
-  return new HandlerUnit(call.args, { canBeAwaitedByParent: isAwaitable, callAbandoned }).run(() => callDirectly(call));
+  const describe = (): string => call.instanceName;
+  return new HandlerUnit(call.args, { isDetached, describe, callAbandoned }).run(() => callDirectly(call));
 }
 
 function reportDropped(call: MethodCall, error: LockError): void {

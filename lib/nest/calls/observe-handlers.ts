@@ -9,15 +9,17 @@ import { HandlerUnit } from './handler-unit.js';
 /** Makes the locked services wait that a handler without its own lock calls. Call it before the first hook. */
 export function observeHandlers(modules: ModulesContainer): void {
   const runForEvent =
-    (isAwaitable: () => boolean): RunHandler =>
+    (isDetached: () => boolean): RunHandler =>
     (name, args, handler) => {
       const callAbandoned = (error: LockShutdownError): void => droppedEventsOf(modules).report(name(), error);
-      return new HandlerUnit(args, { canBeAwaitedByParent: isAwaitable(), callAbandoned }).run(handler);
+      return new HandlerUnit(args, { isDetached: isDetached(), describe: name, callAbandoned }).run(handler);
     };
-  const runListener = runForEvent(() => findInvoker() !== 'emit');
-  const runForBus = runForEvent(() => false);
+  const runListener = runForEvent(() => findInvoker() === 'emit');
+  const runForBus = runForEvent(() => true);
   observeEmitters(modules);
   wrapListeners(modules.values(), runListener);
   wrapEventBuses(modules.values(), runForBus);
-  wrapBullProcessors(modules.values(), (_, args, processor) => new HandlerUnit(args).run(processor));
+  wrapBullProcessors(modules.values(), (describe, args, processor) =>
+    new HandlerUnit(args, { isQueueJob: true, describe }).run(processor),
+  );
 }

@@ -12,7 +12,10 @@ class QueueJobUnit extends HandlerUnit {
   #job: QueueJob | undefined;
 
   constructor(job: unknown) {
-    super();
+    const { queueName } = (job ?? {}) as Partial<QueueJob>;
+    const describe = (): string => (queueName ? `a job of the queue ${JSON.stringify(queueName)}` : 'a queue job');
+    // Only BullMQ passes its job. Bull can't postpone one, so the first lock of its jobs must wait.
+    super([], { isQueueJob: true, limitsFirstWait: job !== undefined, describe });
     // With `maxStalledCount: 0`, not even a crash repeats a job.
     if (canPostpone(job) && !hasLimitedStarts(job) && job.queue?.opts?.maxStalledCount !== 0) this.#job = job;
   }

@@ -1,7 +1,6 @@
 import type { CallHandler, ExecutionContext, NestInterceptor } from '@nestjs/common';
 import type { ServerResponse } from 'node:http';
 import { Observable, type Observer, type Subscription } from 'rxjs';
-import type { LockSettings } from '../../locks/lock.options.js';
 import type { Keeper } from '../../locks/units/keeper.js';
 import { runInUnit, type Unit } from '../../locks/units/unit.js';
 import { catchTeardowns, lacksTeardown, partsOf, toSafeObserver, watchLastSteps } from '../internals/subscriptions.js';
@@ -23,7 +22,7 @@ class LendingUnit implements Unit {
     private readonly borrowers: 'all' | 'reentrant',
   ) {}
 
-  findLender({ reentrant }: LockSettings): Keeper | undefined {
+  findLender({ reentrant }: { readonly reentrant?: boolean }): Keeper | undefined {
     return reentrant || this.borrowers === 'all' ? this.loan.call : undefined;
   }
 }

@@ -1,0 +1,118 @@
+import { parallelOption } from '../../common/lock-key.js';
+import type { HeldLock } from '../holding/held-lock.js';
+import { isReleased } from '../holding/reentrancy.js';
+import type { LockCallContext } from '../lock-call-context.js';
+import type { LockSettings } from '../lock.options.js';
+import { countAwaitingScopes } from '../units/async-stack.js';
+import { awaitingUnits, findAwaitingKeepers } from '../units/awaiting.js';
+import { findHandler } from '../units/default-wait.js';
+import { Keeper } from '../units/keeper.js';
+import type { KeptKeys } from '../units/kept-keys.js';
+import { scopesOf, type LockScope } from '../units/lock-scope.js';
+import type { Units } from '../units/unit.js';
+
+/** The work that waits for a call. */
+export interface AwaitingWork {
+  readonly locks: readonly HeldLock[];
+  readonly keepers: readonly KeptKeys[];
+}
+
+const NO_WORK: AwaitingWork = { locks: [], keepers: [] };
+
+/** A call that waits for the store while work around it can have keys. */
+export class NestedWait {
+  #hasEnded = false;
+  #wake: (() => void) | undefined;
+  #proof: PromiseWithResolvers<AwaitingWork> | undefined;
+  #stop: ((reason: unknown) => void) | undefined;
+
+  /**
+   * @param keys those that it asks the store for
+   * @param around the keepers that will get its keys
+   */
+  constructor(
+    private readonly context: LockCallContext,
+    readonly keys: readonly string[],
+    readonly settings: LockSettings,
+    private readonly units: Units,
+    private readonly around: readonly KeptKeys[],
+  ) {}
+
+  get hasEnded(): boolean {
+    return this.#hasEnded;
+  }
+
+  /** See `GraphWait`. */
+  get cost(): number {
+    const handler = findHandler(this.units);
+    if (!handler?.waitsByDefault) return 0;
+    return handler.isQueueJob ? 1 : 2;
+  }
+
+  /** The work around the call, which need not wait for it. This costs no stack trace. */
+  get surroundingWork(): AwaitingWork {
+    return { locks: this.#locksOf(scopesOf(this.units)), keepers: [...this.around, ...this.#lentBy(this.units)] };
+  }
+
+  /**
+   * Settles like `lock`. The call must await this, because only a function that it awaits can read who awaits the call.
+   * @param stop makes `lock` reject
+   */
+  async follow(lock: Promise<HeldLock>, stop: (reason: unknown) => void): Promise<HeldLock> {
+    this.#stop = stop;
+    const end = (): void => {
+      this.#hasEnded = true;
+      this.context.deadlocks.delete(this);
+      this.#wake?.();
+    };
+    lock.then(end, end);
+    while (!this.#hasEnded) {
+      if (!this.#proof) await new Promise<void>((resolve) => (this.#wake = resolve));
+      const proof = this.#proof;
+      // oxlint-disable-next-line typescript/no-unnecessary-condition -- `end` changes it.
+      const work = this.#hasEnded ? NO_WORK : await this.#findAwaitingWork();
+      this.#proof = undefined;
+      proof?.resolve(work);
+    }
+    this.#proof?.resolve(NO_WORK);
+    return lock;
+  }
+
+  /** Resolves with the work that is proven to wait for the call at this moment. */
+  prove(): Promise<AwaitingWork> {
+    if (this.#hasEnded) return Promise.resolve(NO_WORK);
+    this.#proof ??= Promise.withResolvers();
+    this.#wake?.();
+    return this.#proof.promise;
+  }
+
+  fail(error: Error): void {
+    this.#stop?.(error);
+  }
+
+  async #findAwaitingWork(): Promise<AwaitingWork> {
+    const { keepers } = this.context;
+    const count = await countAwaitingScopes();
+    const locks = this.#locksOf(scopesOf(this.units).slice(0, count));
+    const awaiting = await findAwaitingKeepers(keepers, this.units, this.settings);
+    const kept = awaiting.flatMap((keeper) =>
+      keeper instanceof Keeper && keeper.isOpen ? keepers.keptBy(keeper) : [],
+    );
+    return { locks, keepers: [...kept, ...this.#lentBy(awaitingUnits(this.units))] };
+  }
+
+  #locksOf(scopes: readonly LockScope[]): HeldLock[] {
+    const own = scopes.filter(({ manager, handle }) => manager === this.context && !isReleased(handle));
+    return own.map(({ lock }) => lock).filter(blocksItsKeys);
+  }
+
+  #lentBy(units: Units): KeptKeys[] {
+    const lenders = units.flatMap((unit) => unit.findLender?.({}) ?? []);
+    return lenders.filter(({ isOpen }) => isOpen).map((lender) => this.context.keepers.keptBy(lender));
+  }
+}
+
+/** Other holders of readers and slots can free a key too, and the end of its work doesn't free that of a leader. */
+export function blocksItsKeys(lock: HeldLock): boolean {
+  return parallelOption(lock) === undefined && !lock.isElection && !lock.loss && !lock.hasEnded;
+}
