@@ -69,7 +69,6 @@ export class NestedWait {
     while (!this.#hasEnded) {
       if (!this.#proof) await new Promise<void>((resolve) => (this.#wake = resolve));
       const proof = this.#proof;
-      // oxlint-disable-next-line typescript/no-unnecessary-condition -- `end` changes it.
       const work = this.#hasEnded ? NO_WORK : await this.#findAwaitingWork();
       this.#proof = undefined;
       proof?.resolve(work);

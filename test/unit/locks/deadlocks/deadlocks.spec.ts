@@ -79,7 +79,7 @@ describe('Calls that wait for each other', () => {
   });
 
   it.each<[string, (call: Promise<unknown>, never: Promise<unknown>) => Promise<unknown>]>([
-    ['`Promise.all`', (call) => Promise.all([call, 1])],
+    ['`Promise.all`', (call) => Promise.all([call, Promise.resolve()])],
     ['a timeout', (call, never) => Promise.race([call, never])],
   ])('are found behind %s', async (_, combine) => {
     const { locks, nest, sleep, outcomesAfter } = start();

@@ -118,7 +118,6 @@ export async function simulateDeadlocks(seed: number): Promise<Result> {
 
   let unfinishedTasks = TASKS;
   for (let count = 0; count < TASKS; count++) void runTask().then(() => unfinishedTasks--);
-  // oxlint-disable-next-line no-unmodified-loop-condition -- The tasks change it.
   while (unfinishedTasks > 0 && timeline.runNext(END_MS)) await setImmediate();
   return { victims: truth.victims, needlessVictims: truth.needlessVictims, unfinishedTasks };
 }
