@@ -18,6 +18,11 @@ class Invocation implements Unit {
     readonly invoker: Invoker,
     readonly method: InvokedMethod | undefined,
   ) {}
+
+  /** A listener from `emitter.on()` has no unit of its own that would say this. */
+  get isDetached(): boolean {
+    return this.invoker === 'emit' && this.method === undefined;
+  }
 }
 
 /** @param method is undefined for an event, whose listeners the emitter can call later */

@@ -24,6 +24,7 @@ export class WaitQueue<Waiter extends QueuedCall> {
   #first: Waiter | undefined = undefined;
   #lastFailure: FailedAttempt | undefined = undefined;
   #isAnswered = false;
+  #grants = 0;
   readonly #waiters = new Set<Waiter>();
   #exclusiveCalls = 0;
   /** Readers that get the key together with the first call, unless that is refused. */
@@ -59,6 +60,11 @@ export class WaitQueue<Waiter extends QueuedCall> {
   /** Whether the store has answered any call of this queue. Until then, nothing shows that the key is busy. */
   get isAnswered(): boolean {
     return this.#isAnswered;
+  }
+
+  /** How many of its calls have got the key. */
+  get grants(): number {
+    return this.#grants;
   }
 
   join(waiter: Waiter): void {
@@ -139,6 +145,7 @@ export class WaitQueue<Waiter extends QueuedCall> {
 
   recordAnswer(failure: FailedAttempt | undefined): void {
     this.#lastFailure = failure;
+    if (!failure) this.#grants++;
     this.#isAnswered = true;
     this.#endOverdue();
   }

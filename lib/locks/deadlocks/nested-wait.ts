@@ -3,7 +3,7 @@ import type { HeldLock } from '../holding/held-lock.js';
 import { isReleased } from '../holding/reentrancy.js';
 import type { LockCallContext } from '../lock-call-context.js';
 import type { LockSettings } from '../lock.options.js';
-import { countAwaitingScopes } from '../units/async-stack.js';
+import { findAwaitingScopes } from '../units/async-stack.js';
 import { awaitingUnits, findAwaitingKeepers } from '../units/awaiting.js';
 import { findHandler } from '../units/default-wait.js';
 import { Keeper } from '../units/keeper.js';
@@ -91,8 +91,7 @@ export class NestedWait {
 
   async #findAwaitingWork(): Promise<AwaitingWork> {
     const { keepers } = this.context;
-    const count = await countAwaitingScopes();
-    const locks = this.#locksOf(scopesOf(this.units).slice(0, count));
+    const locks = this.#locksOf(await findAwaitingScopes());
     const awaiting = await findAwaitingKeepers(keepers, this.units, this.settings);
     const kept = awaiting.flatMap((keeper) =>
       keeper instanceof Keeper && keeper.isOpen ? keepers.keptBy(keeper) : [],

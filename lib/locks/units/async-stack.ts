@@ -17,9 +17,10 @@ export async function isAwaitedBy(outer: LockScope, how?: Awaiting): Promise<boo
   return depth > 0 && awaitingCalls >= depth;
 }
 
-/** Resolves with the number of scopes that are known to await the calling code. These are the innermost ones. */
-export function countAwaitingScopes(): Promise<number> {
-  return countAwaitingCalls(SCOPE_RUNNER);
+/** Resolves with the scopes around the calling code whose own `Runner` is in the trace. Other work can await a call too. */
+export async function findAwaitingScopes(): Promise<LockScope[]> {
+  const frames = new Set(await readAwaitingFrames());
+  return scopesOf().filter(({ runner }) => runner && frames.has(`${runner.name} ()`));
 }
 
 /**
@@ -28,12 +29,16 @@ export function countAwaitingScopes(): Promise<number> {
  * callbacks and Observables, so 0 proves nothing.
  */
 export async function countAwaitingCalls(functionName: string, how: Awaiting = 'anyhow'): Promise<number> {
+  const frames = await readAwaitingFrames();
+  if (how === 'alone' && frames.includes(COMBINATOR)) frames.length = frames.indexOf(COMBINATOR);
+  return frames.filter((frame) => frame.includes(`${functionName} (`)).length;
+}
+
+async function readAwaitingFrames(): Promise<string[]> {
   // The callers start to await only after this function has returned its promise.
   await Promise.resolve();
   await new Promise<void>((resolve) => nextTick(resolve));
-  const frames = readStackFrames();
-  if (how === 'alone' && frames.includes(COMBINATOR)) frames.length = frames.indexOf(COMBINATOR);
-  return frames.filter((frame) => frame.includes(`${functionName} (`)).length;
+  return readStackFrames();
 }
 
 /** Bypasses the formatter of the application, because source maps give the frames of minified code other names. */

@@ -39,8 +39,7 @@ export class DefaultWait {
   readonly #caller = new AsyncResource('LockCall');
   readonly #startedAt: number;
   #looks = 0;
-  /** Undefined if the store names no single holder. */
-  #holder: string | undefined;
+  #holder = '';
   /** How many looks have found that holder again. Timers can be late, but never early. */
   #looksAtHolder = 0;
   #looksAtOutage = 0;
@@ -119,8 +118,10 @@ export class DefaultWait {
     return undefined;
   }
 
-  #holderIn(failure: FailedAttempt | undefined): string | undefined {
-    return this.given.slots === undefined ? failure?.owner : undefined;
+  /** Stays the same if the store names no single holder, unless a call of this process gets the key. */
+  #holderIn(failure: FailedAttempt | undefined): string {
+    if (this.given.slots !== undefined) return '';
+    return `${this.context.waiters.grantsOf(failure?.busyKey ?? this.keys[0])} ${failure?.owner}`;
   }
 
   async #isOverLimit(): Promise<boolean> {

@@ -3,6 +3,7 @@ import { isReleased } from '../holding/reentrancy.js';
 import type { Lock } from '../lock.js';
 import type { TaskGroup } from '../shutdown/task-group.js';
 import type { Keeper } from './keeper.js';
+import type { Runner } from './runners.js';
 import { currentUnits, type Unit, type Units } from './unit.js';
 
 /**
@@ -21,12 +22,14 @@ export class LockScope {
   /**
    * @param handle what the work has received: `lock`, or another handle of it
    * @param manager the context of the lock manager, which also identifies it
+   * @param runner awaits the work. Undefined for a leader.
    */
   constructor(
     readonly handle: Lock,
     readonly lock: HeldLock,
     readonly manager: { readonly shutdown: { readonly hasStarted: boolean } },
     readonly group: TaskGroup,
+    readonly runner: Runner | undefined,
   ) {}
 
   /** True for a `@WithLock` method, and not for a callback of `withLock`. */

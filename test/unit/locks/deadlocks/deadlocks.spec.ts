@@ -4,6 +4,7 @@ import { withLocks } from 'nestjs-fenced-lock/testing';
 import { pause } from '../../../../lib/common/promises.js';
 import { HandlerUnit } from '../../../../lib/nest/calls/handler-unit.js';
 import { runQueueJob } from '../../../../lib/nest/calls/queue-job-unit.js';
+import { runAsInvoked } from '../../../../lib/nest/invocation.js';
 import { FakeTransaction } from '../../../integration/nest/fake-transaction.js';
 import { manualLocks, watch, withMethods } from '../../../support/locks/manual-locks.js';
 
@@ -153,6 +154,35 @@ describe('No call fails for a deadlock', () => {
     [
       'awaits only an inner holder, which has only started the call',
       ({ locks, sleep }, call) => locks.withLock('b', () => locks.withLock('c', () => (void call(), sleep(8000)))),
+    ],
+    [
+      'has only started a call that another holder awaits',
+      ({ locks, sleep }, call) => {
+        let loading: Promise<unknown> | undefined;
+        const starter = locks.withLock('b', () => ((loading = call()), sleep(8000)));
+        return Promise.all([starter, sleep(1).then(() => locks.withLock('c', () => loading))]);
+      },
+    ],
+    [
+      'has only started a call that the holder around it awaits',
+      ({ locks, sleep }, call) =>
+        locks.withLock('c', async () => {
+          let pending: Promise<unknown> | undefined;
+          const inner = locks.withLock('b', () => ((pending = call()), sleep(8000)));
+          await sleep(1);
+          await Promise.all([inner, pending]);
+        }),
+    ],
+    [
+      'is a transaction for which a listener from `emitter.on()` waits',
+      async ({ inTransaction, sleep }) => {
+        const tx = new FakeTransaction();
+        await inTransaction(tx, 'b');
+        const listening = runAsInvoked('emit', undefined, () => inTransaction(tx, 'a'));
+        await sleep(8000);
+        await tx.commit();
+        await listening;
+      },
     ],
     [
       'has a handle from `acquire`, which other code releases',

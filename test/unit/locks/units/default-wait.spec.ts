@@ -85,6 +85,18 @@ describe('A call that waits by default', () => {
     expect(call.outcome).toBe('pending');
   });
 
+  it('goes on while the calls before it get the key, also if the store names no holder', async () => {
+    const { locks, runtime } = manualLocks((memory) =>
+      withMethods(memory, {
+        acquire: async (...args) => ({ ...(await memory.acquire(...args)), owner: undefined }) as never,
+      }),
+    );
+    const work = () => locks.withLock('b', TTL, () => pause(runtime, 3000));
+    const calls = watch(Promise.all(Array.from({ length: 50 }, () => inBullMqJob(work))));
+    await runtime.advance(160_000);
+    expect(calls.outcome).toEqual({ value: expect.any(Array) });
+  });
+
   it('does not count an outage', async () => {
     const { runtime, outage, callForB } = await start();
     const call = watch(inBullMqJob(callForB));
