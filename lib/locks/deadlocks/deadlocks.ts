@@ -12,6 +12,8 @@ import { failsBefore, WaitGraph, type GraphWait } from './wait-graph.js';
 /** Most waits end earlier, and cost nothing. */
 const FIRST_ROUND_MS = 1000;
 const ROUND_MS = 400;
+/** A call whose `wait` is nearly over ends its cycle itself. A victim would be a second failure. */
+const SHORTEST_REST_MS = 500;
 /** An instance writes an entry after it has looked at its call. So only the second later entry shows a later look. */
 const ROUNDS_TO_CONFIRM = 2;
 
@@ -20,6 +22,7 @@ interface DeadlocksContext {
   readonly capabilities: Capabilities;
   readonly runtime: Runtime;
   readonly heldLocks: Iterable<HeldLock>;
+  readonly warn: (message: string) => void;
 }
 
 /** What stays the same while a call waits. */
@@ -111,7 +114,10 @@ export class Deadlocks {
         waiting.suspicion = cycle && hasBegunTogether(cycle, provenBeforeRead) ? cycle : undefined;
       } else if (isConfirmed(cycle, suspicion) && !cycle.some((each) => resolved.has(each))) {
         for (const each of cycle) resolved.add(each);
-        wait.call.fail(this.#toError(wait.call, cycle));
+        const error = this.#toError(wait.call, cycle);
+        // A client gets only a 409, and a filter may log nothing.
+        this.context.warn(error.fullMessage);
+        wait.call.fail(error);
       }
     }
     return own;
@@ -120,6 +126,7 @@ export class Deadlocks {
   /** Reads a stack trace only for a call whose surrounding work has a key that another one wants. */
   async #readOwnWaits(others: readonly ToldWait[]): Promise<OwnWait[]> {
     const calls = [...this.#calls].flatMap(([call, waiting]) => {
+      if (call.remainingMs < SHORTEST_REST_MS) return [];
       const work = call.surroundingWork;
       const identity = (waiting.identity ??= this.#identify(call, work));
       return identity ? [{ call, work, identity }] : [];

@@ -21,6 +21,7 @@ const NO_WORK: AwaitingWork = { locks: [], keepers: [] };
 
 /** A call that waits for the store while work around it can have keys. */
 export class NestedWait {
+  readonly #endsAt: number;
   #hasEnded = false;
   #wake: (() => void) | undefined;
   #proof: PromiseWithResolvers<AwaitingWork> | undefined;
@@ -36,7 +37,14 @@ export class NestedWait {
     readonly settings: LockSettings,
     private readonly units: Units,
     private readonly around: readonly KeptKeys[],
-  ) {}
+  ) {
+    this.#endsAt = context.runtime.clock.monotonic() + settings.waitMs;
+  }
+
+  /** The rest of its `wait`. */
+  get remainingMs(): number {
+    return this.#endsAt - this.context.runtime.clock.monotonic();
+  }
 
   get hasEnded(): boolean {
     return this.#hasEnded;

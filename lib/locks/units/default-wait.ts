@@ -91,13 +91,15 @@ export class DefaultWait {
     this.#lookLater();
     if (++this.#looks < LOOKS_PER_TTL) return;
     const waitedMs = Math.round(this.context.runtime.clock.monotonic() - this.#startedAt);
-    const toError = (): LockError => failure?.error(waitedMs) ?? new LockBusyError(this.keys[0], undefined, waitedMs);
+    const toError = (ms: number): LockError => failure?.error(ms) ?? new LockBusyError(this.keys[0], undefined, ms);
     // The log has its own lines for an outage.
-    if (failure?.kind !== 'unavailable') this.#endWarning ??= this.#warn(toError(), waitedMs);
+    if (failure?.kind !== 'unavailable') this.#endWarning ??= this.#warn(toError(0));
     // The `wait` of the module is meant to make calls wait longer, so it never shortens this one.
     if (waitedMs < this.given.waitMs || !(await this.#isOverLimit()) || this.#hasEnded) return;
-    const error = toError();
-    this.#timeout = error instanceof LockBusyError ? error.replaceAdvice(END_OF_DEFAULT_WAIT) : error;
+    const error = toError(waitedMs);
+    // The usual advice for a key of this process names the likely mistakes.
+    const isForeign = error instanceof LockBusyError && !error.heldByThisProcess;
+    this.#timeout = isForeign ? error.replaceAdvice(END_OF_DEFAULT_WAIT) : error;
     this.stop(this.#timeout);
   }
 
@@ -135,15 +137,24 @@ export class DefaultWait {
     const units = awaitingUnits(currentUnits());
     // A leader keeps its key anyway, so nobody waits for the end of its work.
     if (findScope(({ handle, lock }) => !lock.isElection && !isReleased(handle) && !handle.loss, units)) return true;
+    if (!units.some(({ isDetached }) => isDetached) && this.#isKeptHere) return true;
     const blocksWorker = (unit: Unit): boolean =>
       (unit === this.handler ? unit.limitsFirstWait : unit.isQueueJob) === true;
     return units.some((unit) => (unit.isOpen && blocksWorker(unit)) || hasHandle(unit) || unit.findLender?.({}));
   }
 
-  #warn(error: LockError, waitedMs: number): () => void {
+  /** Whether a transaction of this process has one of the keys. It can be that of a sender, which has not passed it on. */
+  get #isKeptHere(): boolean {
+    const { shutdown, keepers } = this.context;
+    return [...shutdown.heldLocks].some(
+      (lock) => keepers.hasKept(lock) && lock.keys.some((key) => this.keys.includes(key)),
+    );
+  }
+
+  #warn(error: LockError): () => void {
     const who = this.handler.describe?.() ?? 'a listener, a message or a queue job';
     const situation = error instanceof LockBusyError ? error.situation : error.fullMessage;
-    const message = `A call of ${who} has waited for ${formatDuration(waitedMs)}, and goes on waiting. ${situation}`;
+    const message = `A call of ${who} has waited for ${formatDuration((this.#looks * this.given.ttlMs) / LOOKS_PER_TTL)}, and goes on waiting. ${situation} For its limit, see docs/messages.md#calls-that-wait.`;
     return this.context.warnings.waitsForLong(error instanceof LockBusyError ? error.key : this.keys[0], message);
   }
 }

@@ -1,6 +1,6 @@
 import type { Unit, Units } from './unit.js';
 
-/** How many locks each unit has from `acquire`. They open no unit of their own. */
+/** How many locks each unit has from `acquire`, or in a transaction. No unit of their own shows them. */
 const counts = new WeakMap<Unit, number>();
 
 /** Returns the function that must be called when that lock has ended. Undefined if no open unit has acquired it. */

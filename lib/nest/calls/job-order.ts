@@ -12,6 +12,7 @@ const LOOK_BACKOFF = new Backoff(2, 1000);
 export interface JobLock {
   readonly keys: readonly string[];
   readonly slots: number;
+  readonly ttlMs: number;
   /** Whether the job has a `wait`, with which it lines up in its worker. */
   readonly waits: boolean;
 }
@@ -30,6 +31,10 @@ type State =
 interface Place extends JobLock {
   /** Rises along each line. All lines have the same order, so jobs with several keys never wait for each other. */
   readonly rank: number;
+  /** The keys in whose lines it still stands. */
+  keys: readonly string[];
+  /** On the monotonic clock. */
+  readonly joinedAt: number;
   /** BullMQ creates an object for each start, so this also tells whether the job has come back meanwhile. */
   job: QueueJob;
   /** The next start of the job, if the worker has fetched it, but has not called the processor yet. */
@@ -88,7 +93,9 @@ export class JobOrder {
   /** Call this when a job that was not admitted is back in its queue. */
   onHeldBack(job: QueueJob, delayMs: number): void {
     const place = this.#postpone(job, delayMs);
-    if (place) this.#advance(place.keys);
+    if (!place) return;
+    this.#leaveFreeKeys(place);
+    this.#advance(place.keys);
   }
 
   /**
@@ -98,8 +105,9 @@ export class JobOrder {
   onRefused(job: QueueJob, delayMs: number, busy?: { readonly key: string; readonly slots: number }): void {
     const place = this.#postpone(job, delayMs);
     if (!place) return;
-    if (busy) this.#awaitKey(place, busy.key, busy.slots);
-    else this.#promoteWhenDue(place);
+    if (!busy) return this.#promoteWhenDue(place);
+    this.#leaveFreeKeys(place, busy.key);
+    this.#awaitKey(place, busy.key, busy.slots);
   }
 
   /** Call this at the end of each start. Only a postponed job keeps its place, so the retry of a failed one blocks nobody. */
@@ -119,7 +127,7 @@ export class JobOrder {
     const createdAt = job.timestamp ?? 0;
     this.#lastRank = Math.max(this.#lastRank, createdAt);
     const rank = isFromOtherWorker ? createdAt : this.#lastRank;
-    const place: Place = { ...lock, rank, job, state: 'asking', dueAt: 0 };
+    const place: Place = { ...lock, rank, job, state: 'asking', dueAt: 0, joinedAt: systemRuntime.clock.monotonic() };
     this.#places.set(identify(job), place);
     for (const key of lock.keys) {
       const line = this.#lines.getOrInsert(key, []);
@@ -131,12 +139,24 @@ export class JobOrder {
 
   #remove(place: Place): void {
     this.#places.delete(identify(place.job));
-    for (const key of place.keys) {
+    this.#leave(place, place.keys);
+  }
+
+  /** The holder of the key that the job lacks may be awaiting a later job for another one of its keys. */
+  #leaveFreeKeys(place: Place, busyKey?: string): void {
+    if (systemRuntime.clock.monotonic() - place.joinedAt < place.ttlMs) return;
+    const freeKeys = place.keys.filter((key) => key !== busyKey && this.#lines.get(key)![0] === place);
+    this.#leave(place, freeKeys);
+  }
+
+  #leave(place: Place, keys: readonly string[]): void {
+    place.keys = place.keys.filter((key) => !keys.includes(key));
+    for (const key of keys) {
       const line = this.#lines.get(key)!;
       line.splice(line.indexOf(place), 1);
       if (line.length === 0) this.#lines.delete(key);
     }
-    this.#advance(place.keys);
+    this.#advance(keys);
   }
 
   #postpone(job: QueueJob, delayMs: number): Place | undefined {

@@ -3,7 +3,7 @@ import { createParamDecorator, Get, Inject, RequestTimeoutException, Sse, UseInt
 import type { NestInterceptor } from '@nestjs/common';
 import { REQUEST } from '@nestjs/core';
 import { InterceptorsConsumer } from '@nestjs/core/interceptors/interceptors-consumer.js';
-import { LockLostError, LockManager, WithLock } from 'nestjs-fenced-lock';
+import { LockLostError, LockManager, WithLock, type LockBusyError } from 'nestjs-fenced-lock';
 import { AsyncLocalStorage } from 'node:async_hooks';
 import * as rx from 'rxjs';
 import { deferred } from './deferred.js';
@@ -473,6 +473,29 @@ describe('A call of an interceptor for the key of its route', () => {
     });
     await post();
     expect(await results).toEqual(['LockBusyError', 'ran']);
+  });
+
+  it('ends a deadlock if it waits for another key, whose holder waits for the route', async () => {
+    const results: unknown[] = [];
+    const callForStock = (): Promise<unknown> => {
+      const stock = otherInstance.withLock('stock', async () => {
+        await otherInstance.withLock('order', { wait: '1m' }, () => undefined);
+      });
+      const audit = letServerReact().then(() => locks.withLock('stock', { wait: '1m' }, () => undefined));
+      for (const call of [stock, audit])
+        results.push(
+          call.then(
+            () => 'ran',
+            (error: LockBusyError) => error.deadlock?.length,
+          ),
+        );
+      return audit;
+    };
+    const { post, locks, otherInstance }: Awaited<ReturnType<typeof startIntercepted>> = await startIntercepted({
+      interceptors: [transaction(callForStock)],
+    });
+    expect(await post()).toBe('201 paid');
+    expect(await Promise.all(results)).toEqual([2, 'ran']);
   });
 
   it('has a signal that is not aborted after the method has failed', async () => {

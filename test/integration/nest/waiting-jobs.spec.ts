@@ -125,7 +125,7 @@ describe('A job of BullMQ that calls a method whose key is busy', () => {
     expect([seen, steps]).toEqual([['waiting'], ['charged', 'written']]);
   });
 
-  it('waits for only one ttl under the lock of its processor', async () => {
+  it('waits for only ten ttls under the lock of its processor', async () => {
     const { seen } = await start(createProcessor({}, { ttl: '200ms' }).Exports, 'inner');
     await until(() => seen.length > 1);
     expect(seen).toEqual(['waiting', 'failed']);

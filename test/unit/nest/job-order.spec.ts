@@ -119,6 +119,20 @@ describe('The jobs that one worker receives for a key', () => {
     expect(started).toEqual(['1', '2', '3', '4']);
   });
 
+  it('give up their place for a free key after one ttl, because the holder of their other key may await a later job', async () => {
+    const { started, worker, keysOfJobs, advance, receive } = setUp();
+    Object.assign(keysOfJobs, { 1: ['a'], 2: ['a', 'b'], 3: ['b'] });
+    await receive('1', '2', '3');
+    await advance(20_000);
+    await receive('2', '3');
+    expect(started).toEqual(['1']);
+    await advance(10_000);
+    await receive('2');
+    expect(worker.promoted.at(-1)).toBe('3');
+    await receive('3');
+    expect(started).toEqual(['1', '3']);
+  });
+
   it("don't hold back the jobs of other keys", async () => {
     const { started, keysOfJobs, receive } = await afterFirstJob();
     keysOfJobs['3'] = ['other'];

@@ -153,7 +153,7 @@ describe('A job of BullMQ whose own key is busy', () => {
     const { locks, runtime } = manualLocks();
     const lock = await locks.acquire('outer');
     const processed = watch(withLocks(new Exports(), locks).process({ token: 'worker:1' }));
-    await runtime.advance(300_000);
+    await runtime.advance(290_000);
     await lock.release();
     await runtime.advance(5000);
     expect([processed.outcome, steps]).toEqual([{ value: undefined }, ['charged', 'written']]);

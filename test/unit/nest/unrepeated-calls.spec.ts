@@ -168,15 +168,14 @@ describe.each(KINDS)('An event for a %s', (kind) => {
     expect([handled, errors]).toEqual([[1], []]);
   });
 
-  it('waits for only one ttl while its sender holds a lock', async () => {
-    const { send, clock, locks, handled, errors } = await start(kind);
+  it('waits on while its sender holds a lock, because that does not await it', async () => {
+    const { send, clock, locks, release, handled, errors } = await start(kind);
     await locks.withLock('order', async () => {
       send(1);
-      await clock.advance(TTL_MS - 1);
-      expect(errors).toEqual([]);
-      await clock.advance(1);
+      await clock.advance(2 * LONG_MS);
     });
-    expect([handled, errors.length > 0]).toEqual([[], true]);
+    await release();
+    expect([handled, errors]).toEqual([[1], []]);
   });
 
   it.each(['customer', 'order'])('waits on if its sender has released the key %s', async (key) => {
@@ -308,17 +307,17 @@ describe('A listener', () => {
     ['emitAsync', [], 'ListenerWithoutLock'],
     ['emit', [1], 'Listener'],
     ['emit', [1], 'ListenerWithoutLock'],
-  ] as const)('that %s starts beside a lock from `acquire` handles %j: %s', async (method, expected, kind) => {
+  ] as const)('that %s starts under a lock handles %j after ten ttls: %s', async (method, expected, kind) => {
     const { emitter, clock, locks, release, handled } = await start(kind);
-    const lock = await locks.acquire('order');
-    void emitter[method]('ordered', new Ordered(1));
-    await clock.advance(TTL_MS);
-    await lock.release();
+    await locks.withLock('order', async () => {
+      void emitter[method]('ordered', new Ordered(1));
+      await clock.advance(LONG_MS + TTL_MS);
+    });
     await release();
     expect(handled).toEqual(expected);
   });
 
-  it('waits for only one ttl for a key that the transaction of its sender may keep', async () => {
+  it('waits for only ten ttls for a key that the transaction of its sender may keep', async () => {
     const { emitter, clock, locks, release, errors } = await start('Listener');
     class Orders {
       @WithLock('customer')
@@ -328,14 +327,14 @@ describe('A listener', () => {
     const tx = new FakeTransaction();
     await withLocks(new Orders(), locks).save(tx);
     const sent = watch(emitter.emitAsync('ordered', new Ordered(1)));
-    await clock.advance(TTL_MS);
+    await clock.advance(LONG_MS);
     const { outcome } = sent;
     await tx.commit();
     expect(outcome).not.toBe('pending');
     expect(errors).toContainEqual(expect.stringContaining('pass that transaction to this call'));
   });
 
-  it('waits for only one ttl for a key that it has taken with `acquire` itself', async () => {
+  it('waits for only ten ttls for a key that it has taken with `acquire` itself', async () => {
     @Injectable()
     class Careless {
       constructor(private readonly locks: LockManager) {}
@@ -348,7 +347,7 @@ describe('A listener', () => {
     }
     const { emitter, clock, errors } = await start('Listener', {}, {}, Careless);
     emitter.emit('careless');
-    await clock.advance(TTL_MS);
+    await clock.advance(LONG_MS);
     expect(errors).toEqual([expect.stringContaining('with `acquire`')]);
   });
 

@@ -130,8 +130,8 @@ describe('Calls that wait for each other', () => {
     expect(await outcomesAfter(2000, calls)).toEqual(['deadlock', 'done', 'deadlock', 'done']);
   });
 
-  it('name their keys and holders in the error and in an event', async () => {
-    const { locks, instance, nest, sleep, runtime } = start();
+  it('name their keys and holders in the error, the log and an event', async () => {
+    const { locks, instance, nest, sleep, runtime, warnings } = start();
     const events: unknown[] = [];
     locks.on('deadlock', ({ key, cycle }) => events.push([key, cycle.map((link) => link.key)]));
     void Promise.all([nest(instance(), 'a', 'b'), nest(instance(), 'b', 'c')]);
@@ -141,7 +141,8 @@ describe('Calls that wait for each other', () => {
     const holder = expect.objectContaining({ pid: process.pid });
     expect(error).toBeInstanceOf(LockBusyError);
     expect(error).toMatchObject({ key: 'a', holder, deadlock: ['a', 'b', 'c'].map((key) => ({ key, holder })) });
-    expect(error.fullMessage).toMatch(/^Deadlock: .*"a", held by .*pid.*"b".*"c", held by the caller.*same order/);
+    expect(error.fullMessage).toMatch(/^Deadlock: .*"a", held by .*pid.*"b".*"c", held by the work around.*same order/);
+    expect(warnings).toEqual([error.fullMessage]);
     expect([events, error.message.includes('"a"')]).toEqual([[['a', ['a', 'b', 'c']]], false]);
   });
 });
