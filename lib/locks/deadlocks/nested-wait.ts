@@ -1,21 +1,28 @@
 import { parallelOption } from '../../common/lock-key.js';
+import type { Runtime } from '../../common/runtime.js';
 import type { HeldLock } from '../holding/held-lock.js';
 import { isReleased } from '../holding/reentrancy.js';
-import type { LockCallContext } from '../lock-call-context.js';
 import type { LockSettings } from '../lock.options.js';
 import { findAwaitingScopes } from '../units/async-stack.js';
 import { awaitingUnits, findAwaitingKeepers } from '../units/awaiting.js';
-import { findHandler } from '../units/default-wait.js';
 import { Keeper } from '../units/keeper.js';
+import type { Keepers } from '../units/keepers.js';
 import type { KeptKeys } from '../units/kept-keys.js';
 import { scopesOf, type LockScope } from '../units/lock-scope.js';
-import type { Units } from '../units/unit.js';
+import { findHandler, type Units } from '../units/unit.js';
 
 /** The work that waits for a call. */
 export interface AwaitingWork {
   readonly locks: readonly HeldLock[];
   readonly keepers: readonly KeptKeys[];
 }
+
+/** The context of the manager, which also identifies it. */
+type NestedWaitContext = LockScope['manager'] & {
+  readonly runtime: Runtime;
+  readonly keepers: Keepers;
+  readonly deadlocks: { delete(call: NestedWait): void };
+};
 
 const NO_WORK: AwaitingWork = { locks: [], keepers: [] };
 
@@ -32,7 +39,7 @@ export class NestedWait {
    * @param around the keepers that will get its keys
    */
   constructor(
-    private readonly context: LockCallContext,
+    private readonly context: NestedWaitContext,
     readonly keys: readonly string[],
     readonly settings: LockSettings,
     private readonly units: Units,

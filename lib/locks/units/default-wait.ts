@@ -10,7 +10,7 @@ import type { LockSettings } from '../lock.options.js';
 import { awaitingUnits, findAwaitingKeepers } from './awaiting.js';
 import { hasHandle } from './handles.js';
 import { findScope } from './lock-scope.js';
-import { currentUnits, type Unit, type Units } from './unit.js';
+import { currentUnits, findHandler, type Unit } from './unit.js';
 
 /** For how many ttls one holder may keep the key, if other work can be waiting for the call. */
 const TTLS_OF_A_HOLDER = 10;
@@ -18,12 +18,6 @@ const TTLS_OF_A_HOLDER = 10;
 const TTLS_OF_A_HOLDER_IN_TRANSACTION = 1;
 const TTLS_OF_AN_OUTAGE_IN_TRANSACTION = 2;
 const LOOKS_PER_TTL = 4;
-
-/** Returns the innermost unit that says what becomes of a refusal, such as a listener, unless it has ended. */
-export function findHandler(units: Units = currentUnits()): Unit | undefined {
-  const handler = units.find((unit) => unit.waitsByDefault !== undefined);
-  return handler?.isOpen ? handler : undefined;
-}
 
 /** Whether a call waits without having asked for it, because nobody would repeat it. */
 export function waitsByDefault({ hasOwnWait }: LockSettings, handler = findHandler()): boolean {

@@ -79,6 +79,12 @@ export function findUnit<T extends Unit>(type: abstract new (...args: never[]) =
   return currentUnits().find((unit) => unit instanceof type) as T | undefined;
 }
 
+/** Returns the innermost unit that says what becomes of a refusal, such as a listener, unless it has ended. */
+export function findHandler(units: Units = currentUnits()): Unit | undefined {
+  const handler = units.find((unit) => unit.waitsByDefault !== undefined);
+  return handler?.isOpen ? handler : undefined;
+}
+
 /** Everything that `work` calls or starts is inside of `unit`. */
 export function runInUnit<T, A extends unknown[]>(unit: Unit, work: (...args: A) => T, ...args: A): T {
   return storage.run(withInnermost(unit), work, ...args);

@@ -8,7 +8,7 @@ import {
   LockShutdownError,
   LockUnavailableError,
 } from '../../../../lib/common/errors.js';
-import { findHandler } from '../../../../lib/locks/units/default-wait.js';
+import { findHandler } from '../../../../lib/locks/units/unit.js';
 import { logger } from '../../../../lib/nest/call-logger.js';
 import type { Acknowledgment, Envelope, Settlement } from '../../../../lib/nest/internals/transports/transport.js';
 import { currentDelivery, Delivery, type DeliveryContext } from '../../../../lib/nest/messages/delivery.js';
