@@ -477,7 +477,9 @@ describe('A call of an interceptor for the key of its route', () => {
 
   it('ends a deadlock if it waits for another key, whose holder waits for the route', async () => {
     const results: unknown[] = [];
-    const callForStock = (): Promise<unknown> => {
+    const callForStock = async (): Promise<unknown> => {
+      // The younger work fails, and its age has whole milliseconds.
+      await new Promise((resolve) => setTimeout(resolve, 5));
       const stock = otherInstance.withLock('stock', async () => {
         await otherInstance.withLock('order', { wait: '1m' }, () => undefined);
       });
