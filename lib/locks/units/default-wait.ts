@@ -131,18 +131,9 @@ export class DefaultWait {
     const units = awaitingUnits(currentUnits());
     // A leader keeps its key anyway, so nobody waits for the end of its work.
     if (findScope(({ handle, lock }) => !lock.isElection && !isReleased(handle) && !handle.loss, units)) return true;
-    if (!units.some(({ isDetached }) => isDetached) && this.#isKeptHere) return true;
     const blocksWorker = (unit: Unit): boolean =>
       (unit === this.handler ? unit.limitsFirstWait : unit.isQueueJob) === true;
     return units.some((unit) => (unit.isOpen && blocksWorker(unit)) || hasHandle(unit) || unit.findLender?.({}));
-  }
-
-  /** Whether a transaction of this process has one of the keys. It can be that of a sender, which has not passed it on. */
-  get #isKeptHere(): boolean {
-    const { shutdown, keepers } = this.context;
-    return [...shutdown.heldLocks].some(
-      (lock) => keepers.hasKept(lock) && lock.keys.some((key) => this.keys.includes(key)),
-    );
   }
 
   #warn(error: LockError): () => void {

@@ -317,7 +317,7 @@ describe('A listener', () => {
     expect(handled).toEqual(expected);
   });
 
-  it('waits for only ten ttls for a key that the transaction of its sender may keep', async () => {
+  it('waits for only ten ttls for a key that the transaction of its sender keeps', async () => {
     const { emitter, clock, locks, release, errors } = await start('Listener');
     class Orders {
       @WithLock('customer')
@@ -332,6 +332,26 @@ describe('A listener', () => {
     await tx.commit();
     expect(outcome).not.toBe('pending');
     expect(errors).toContainEqual(expect.stringContaining('pass that transaction to this call'));
+  });
+
+  it('waits without a limit for a key that the transaction of other code keeps', async () => {
+    const { emitter, clock, locks, release, errors } = await start('Listener');
+    class Orders {
+      @WithLock('customer')
+      async save(_tx: unknown): Promise<void> {}
+    }
+    await release();
+    const tx = new FakeTransaction();
+    // As with a real transaction, the callback begins after an `await`.
+    await Promise.resolve().then(() => withLocks(new Orders(), locks).save(tx));
+    const sent = watch(emitter.emitAsync('ordered', new Ordered(1)));
+    await clock.advance(LONG_MS);
+    const { outcome } = sent;
+    await tx.commit();
+    await clock.advance(1000);
+    expect(outcome).toBe('pending');
+    expect(sent.outcome).toHaveProperty('value');
+    expect(errors).toEqual([]);
   });
 
   it('waits for only ten ttls for a key that it has taken with `acquire` itself', async () => {
