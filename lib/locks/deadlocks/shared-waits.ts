@@ -10,11 +10,14 @@ export interface ToldWait extends GraphWait {
   readonly round: number;
 }
 
-/** A log keeps 20 entries, so these have room for 160 waits of all instances. */
+/** A log keeps 20 entries, so these have room for 160 entries of all instances. */
 const LOGS = Array.from({ length: 8 }, (_, index) => `waits/${index}`);
 const KEEP_MS = 5000;
-const LONGEST_ENTRY = 500;
-const MOST_WAITS_PER_ROUND = 16;
+/** An entry has at most 500 characters, including its brackets. */
+const LONGEST_LIST = 498;
+const MOST_KEYS = 50;
+/** An entry has room for about five waits with short keys. */
+const MOST_ENTRIES_PER_ROUND = 32;
 /** A call that blocks no wanted key is in no cycle yet, so it only says from time to time which keys it wants. */
 const ROUNDS_PER_REMINDER = 4;
 /** An entry stays in its log until later ones replace it. Without a new round for this long, its call has ended. */
@@ -49,7 +52,7 @@ export class SharedWaits {
   /** Never rejects. In an outage, no deadlock between instances is found. */
   async read(): Promise<void> {
     const logs = await this.#ask(async () => this.capabilities.find('logs')?.readLogs(LOGS));
-    const waits = LOGS.flatMap((log) => logs?.get(log) ?? []).flatMap((entry) => toWait(entry) ?? []);
+    const waits = LOGS.flatMap((log) => logs?.get(log) ?? []).flatMap(toWaits);
     const at = this.runtime.clock.monotonic();
     const ids = new Set(waits.map(({ id }) => id));
     for (const [id, seen] of this.#seen) if (!ids.has(id) && seen.at <= at - OUTDATED_MS) this.#seen.delete(id);
@@ -67,10 +70,10 @@ export class SharedWaits {
       blocks.length > 0 || round - toldIn.get(id)! >= ROUNDS_PER_REMINDER;
     const due = waits.filter(isDue).sort((one, other) => toldIn.get(one.id)! - toldIn.get(other.id)! || 0);
     const { blocking = [], idle = [] } = Object.groupBy(due, ({ blocks }) => (blocks.length > 0 ? 'blocking' : 'idle'));
-    const chosen = [...blocking, ...idle].slice(0, MOST_WAITS_PER_ROUND);
-    for (const { id } of chosen) toldIn.set(id, round);
+    const { entries, packed } = pack([...blocking, ...idle], round);
+    for (const { id } of packed) toldIn.set(id, round);
     this.#toldIn = toldIn;
-    await Promise.all(chosen.map((wait) => this.#ask(async () => this.#append({ ...wait, round }))));
+    await Promise.all(entries.map((entry, index) => this.#ask(async () => this.#append(entry, index))));
   }
 
   /** Call this with the id of each wait of this manager, whose own entries are older than what it knows. */
@@ -78,9 +81,10 @@ export class SharedWaits {
     this.#manager ??= managerOf(id);
   }
 
-  #append(wait: ToldWait): Promise<void> | undefined {
-    const log = LOGS[Number.parseInt(hash('sha256', wait.id).slice(0, 8), 16) % LOGS.length]!;
-    return this.capabilities.find('logs')?.appendToLog(log, toEntry(wait), KEEP_MS);
+  #append(entry: string, index: number): Promise<void> | undefined {
+    const firstLog = Number.parseInt(hash('sha256', this.#manager!).slice(0, 8), 16);
+    const log = LOGS[(firstLog + index) % LOGS.length]!;
+    return this.capabilities.find('logs')?.appendToLog(log, entry, KEEP_MS);
   }
 
   #ask<T>(request: () => Promise<T>): Promise<T | undefined> {
@@ -88,28 +92,36 @@ export class SharedWaits {
   }
 }
 
-/** Leaves out keys until the entry fits. That can hide a cycle, but never invents one. */
-function toEntry({ id, round, cost, since, wants, blocks }: ToldWait): string {
-  for (let count = Math.min(Math.max(wants.length, blocks.length), LONGEST_ENTRY / 10); ; count--) {
-    const entry = JSON.stringify([id, round, cost, since, wants.slice(0, count), blocks.slice(0, count)]);
-    if (entry.length <= LONGEST_ENTRY || count === 0) return entry;
+/** Puts the first waits into the entries of one round. Each entry is a list of waits. */
+function pack(waits: readonly GraphWait[], round: number): { entries: string[]; packed: GraphWait[] } {
+  const lists: string[] = [];
+  const packed: GraphWait[] = [];
+  for (const wait of waits) {
+    const text = toText({ ...wait, round });
+    const extended = `${lists.at(-1)},${text}`;
+    if (lists.length > 0 && extended.length <= LONGEST_LIST) lists[lists.length - 1] = extended;
+    else if (lists.length < MOST_ENTRIES_PER_ROUND) lists.push(text);
+    else break;
+    packed.push(wait);
+  }
+  return { entries: lists.map((list) => `[${list}]`), packed };
+}
+
+/** Leaves out keys until the wait fits into an entry. That can hide a cycle, but never invents one. */
+function toText({ id, round, cost, since, wants, blocks }: ToldWait): string {
+  for (let count = Math.min(Math.max(wants.length, blocks.length), MOST_KEYS); ; count--) {
+    const text = JSON.stringify([id, round, cost, since, wants.slice(0, count), blocks.slice(0, count)]);
+    if (text.length <= LONGEST_LIST || count === 0) return text;
   }
 }
 
-/** Returns undefined for an entry in another format, as a later release can write it. */
-function toWait(entry: string): ToldWait | undefined {
+/** Returns none for an entry in another format, as a later release can write it. */
+function toWaits(entry: string): ToldWait[] {
   try {
-    const [id, round, cost, since, wants, blocks] = JSON.parse(entry) as [
-      string,
-      number,
-      number,
-      number,
-      string[],
-      string[],
-    ];
-    const isValid = typeof id === 'string' && Array.isArray(wants) && Array.isArray(blocks);
-    return isValid ? { id, round, cost, since, wants, blocks } : undefined;
+    return (JSON.parse(entry) as [string, number, number, number, string[], string[]][])
+      .map(([id, round, cost, since, wants, blocks]) => ({ id, round, cost, since, wants, blocks }))
+      .filter(({ id, wants, blocks }) => typeof id === 'string' && Array.isArray(wants) && Array.isArray(blocks));
   } catch {
-    return undefined;
+    return [];
   }
 }

@@ -61,7 +61,7 @@ describe('Calls that wait for each other', () => {
     const { locks, instance, nest, outcomesAfter } = start();
     const other = instance();
     const pairs = Array.from({ length: 100 }, (_, n) => [nest(locks, `a${n}`, `b${n}`), nest(other, `b${n}`, `a${n}`)]);
-    const outcomes = await outcomesAfter(60_000, pairs.flat());
+    const outcomes = await outcomesAfter(3500, pairs.flat());
     expect(Object.groupBy(outcomes, (outcome) => outcome)).toMatchObject({
       done: { length: 100 },
       deadlock: { length: 100 },
