@@ -2,7 +2,7 @@
 import { SQL } from 'bun';
 import { Database } from 'bun:sqlite';
 import { beforeEach, describe, expect, it } from 'bun:test';
-import { claimFence, fencedTransaction, fencingSchemaSql } from 'nestjs-fenced-lock';
+import { claimFence, fencedTransaction, fencingSchemaSql, LockManager, MemoryStore } from 'nestjs-fenced-lock';
 
 const EARLIER = { resource: 'wallet:1', token: 1_798_509_600_004_000 };
 const LATER = { resource: 'wallet:1', token: EARLIER.token + 1 };
@@ -67,6 +67,13 @@ describe.each(CLIENTS)('%s', (_name, db, ways) => {
     expect(await countEntries()).toBe(1);
   });
 
+  it('lets an awaited call with another lock join', async () => {
+    const debit = (): Promise<unknown> =>
+      fencedTransaction(db, { ...EARLIER, resource: 'b' }, (tx) => send(tx, INSERT));
+    await fencedTransaction(db, LATER, async () => void (await debit()));
+    expect(await countEntries()).toBe(1);
+  });
+
   it('names a missing table', async () => {
     await send(db, 'DROP TABLE fencing_tokens');
     await expect(fencedTransaction(db, LATER, () => undefined)).rejects.toThrow('fencingSchemaSql');
@@ -128,6 +135,19 @@ describe('Bun.SQL on PostgreSQL', () => {
     hasNextCommitted.resolve();
     await expect(stalled).rejects.toThrow();
   });
+});
+
+it('fails one of two nested calls that wait for each other', async () => {
+  const locks = new LockManager(new MemoryStore());
+  const nest = (outer: string, inner: string): Promise<void> =>
+    locks.withLock(outer, async () => {
+      await Bun.sleep(10);
+      await locks.withLock(inner, { wait: '1m' }, () => undefined);
+    });
+  const outcomes = await Promise.allSettled([nest('a', 'b'), nest('b', 'a')]);
+  expect(outcomes.filter(({ status }) => status === 'rejected')).toMatchObject([
+    { reason: { deadlock: { length: 2 } } },
+  ]);
 });
 
 it('refuses Bun.SQL on MySQL before it connects', async () => {
