@@ -2,7 +2,7 @@ import { LockOptionsError } from '../common/errors.js';
 import { toClaim, type FenceOptions, type FencingLock, type ResourceAndToken } from './fence.js';
 import { findLibrary } from './libraries/index.js';
 import type { MongoTransaction } from './libraries/mongodb.js';
-import { noteClaim, observeClaimed } from './observed-transactions.js';
+import { noteClaim } from './observed-transactions.js';
 import { DIALECTS, tableIn } from './sql-dialects.js';
 import type { SqlDialect, SqlTransaction } from './sql-session.js';
 
@@ -38,6 +38,8 @@ export async function claimFence(
   options?: FenceOptions,
 ): Promise<void> {
   const claim = toClaim(lock, options);
-  noteClaim(claim, observeClaimed(db));
-  return findLibrary(db).claim(db, claim);
+  const library = findLibrary(db);
+  const noting = noteClaim(claim, library.unwrap?.(db) ?? db);
+  if (noting) await noting;
+  return library.claim(db, claim);
 }

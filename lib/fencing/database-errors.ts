@@ -8,8 +8,8 @@ const MOST_CAUSES = 5;
 export const IN_FAILED_TRANSACTION = '25P02';
 /** After a deadlock, or a conflict with the snapshot in MariaDB, these servers have rolled the transaction back. */
 export const MYSQL_ROLLBACKS = ['1213', '1020'];
-/** The code of Prisma for a deadlock in a query of a model. */
-export const PRISMA_WRITE_CONFLICT = 'P2034';
+/** Prisma has its own code for a deadlock in a query of a model. */
+export const ROLLBACKS = [...MYSQL_ROLLBACKS, 'P2034'];
 
 /** Whether the error of the server has one of these codes, however the library has wrapped it. */
 export function hasCode(error: unknown, ...codes: string[]): boolean {

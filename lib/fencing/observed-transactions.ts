@@ -1,21 +1,23 @@
+import { isProxy } from 'node:util/types';
 import { LockOptionsError } from '../common/errors.js';
-import { isObject } from '../common/passive-reading.js';
-import { scopesOf, type Claim as ScopeClaim, type LockScope } from '../locks/units/lock-scope.js';
-import type { ObservedTransaction, TransactionWatch } from './transactions/transaction-watch.js';
+import { definesMethods, isInspectable, isObject, readValue } from '../common/passive-reading.js';
 import { isOpen, watchOf } from '../locks/units/keeper.js';
+import { scopesOf, type LockScope } from '../locks/units/lock-scope.js';
 import type { Claim } from './fence.js';
+import { SOURCES } from './libraries/index.js';
+import type { Source } from './libraries/library.js';
 import { mockedLibrary } from './libraries/mock.js';
-import { hookProvider } from './libraries/provider-hooks.js';
-import { findContextReader, readKnownTransaction, readTransaction, UNSEEN } from './libraries/transaction-readers.js';
 import { guardedTransactions } from './transactions/guarded-transaction.js';
+import type { ObservedTransaction } from './transactions/transaction-watch.js';
+import { readProvided, UNSEEN } from './transactions/watching.js';
 
 const UNSEEN_END =
   "its library doesn't show the end of that transaction, so the next holder could read the data before the commit. " +
-  'Take the lock first, and then begin the transaction, or begin it with `fencedTransaction`. See docs/with-lock.md#commit-under-the-lock.';
+  'Take the lock first, and then begin the transaction, or begin it with `fencedTransaction`. ' +
+  'With Drizzle, you can also let Nest provide its database. See docs/with-lock.md#commit-under-the-lock.';
 
 /** For a transaction that a lock must outlast. It refuses the call if nothing shows its end. */
 export function requireEnd(transaction: ObservedTransaction): ObservedTransaction {
-  if (transaction.watch) return transaction;
   return {
     ...transaction,
     refuse: (key) => new LockOptionsError('call in a transaction for the key', key, UNSEEN_END),
@@ -24,49 +26,80 @@ export function requireEnd(transaction: ObservedTransaction): ObservedTransactio
 
 /** Returns the transactions among the arguments of a call. */
 export function findInArguments(args: readonly unknown[]): ObservedTransaction[] {
-  return args
-    .filter(isObject)
-    .map(
-      (argument) =>
-        findGuarded(argument) ??
-        (mockedLibrary(argument) ? undefined : ignoringErrors(() => readTransaction(argument))),
-    )
-    .filter((transaction) => transaction !== undefined);
+  return args.flatMap((argument) => (isObject(argument) ? (findTransaction(argument, readTransaction) ?? []) : []));
 }
 
 /** Returns a function that asks these providers for the transactions of the running code. */
 export function createProviderSearch(providers: readonly unknown[]): () => ObservedTransaction[] {
-  const sources = providers.filter(isObject).flatMap((provider) => {
-    ignoringErrors(() => hookProvider(provider));
-    const reader = ignoringErrors(() => findContextReader(provider));
-    return reader ? [() => reader.read(provider)] : [];
+  const objects = providers.filter(isObject);
+  // An application often keeps its database in a field of a service.
+  for (const object of new Set([
+    ...objects,
+    ...objects.flatMap((provider) => ignoringErrors(() => fieldsOf(provider)) ?? []),
+  ]))
+    ignoringErrors(() =>
+      SOURCES.find(({ attach, methods }) => attach && definesMethods(object, methods))?.attach!(object),
+    );
+  const searches = objects.flatMap((provider) => {
+    const source = ignoringErrors(() => findContextSource(provider));
+    return source ? [() => source.read!(provider, readKnownTransaction)] : [];
   });
-  return () => sources.map(ignoringErrors).filter((transaction) => transaction !== undefined);
+  return () => searches.flatMap((search) => ignoringErrors(search) ?? []).map(requireEnd);
 }
 
-/** Returns the transaction that `claimFence` has received. */
-export function observeClaimed(db: object): ObservedTransaction {
-  return findGuarded(db) ?? (mockedLibrary(db) ? undefined : ignoringErrors(() => readKnownTransaction(db))) ?? UNSEEN;
+/** Tells the running work in which transaction it claims its lock. Undefined if that needs no wait. */
+export function noteClaim(claim: Claim, tx: object): Promise<void> | undefined {
+  const scopes = scopesOfClaim(claim).filter(({ lock, snapshotCheck }) => lock.hasOnce || snapshotCheck);
+  const transaction = scopes.length > 0 && findTransaction(tx, readKnownTransaction);
+  if (!transaction || !isOpen(transaction)) return undefined;
+  return watchOf(transaction).then((watch) => scopes.forEach((scope) => watch && scope.claimed(watch)));
 }
 
-/** Tells the running work in which transaction it claims its lock. */
-export function noteClaim({ token, lock }: Claim, transaction: ObservedTransaction | 'own'): void {
-  for (const scope of scopesOf()) {
-    // Locks on different keys can have the same token.
-    const isClaimed = scope.lock.token === token && (!lock || lock.key === scope.lock.key);
-    if (isClaimed) scope.claimed(transaction === 'own' ? transaction : toScopeClaim(scope, transaction));
-  }
+export function scopesOfClaim({ token, lock }: Claim): LockScope[] {
+  // Locks on different keys can have the same token.
+  return scopesOf().filter((scope) => scope.lock.token === token && (!lock || lock.key === scope.lock.key));
 }
 
-/** The watch is ready before the claim, which needs the database. */
-function toScopeClaim({ lock }: LockScope, transaction: ObservedTransaction): ScopeClaim {
-  const claim: { keeper?: TransactionWatch | undefined } = {};
-  if (lock.hasOnce && isOpen(transaction)) void watchOf(transaction).then((watch) => (claim.keeper = watch));
-  return claim;
+/** For an object that is known to stand for a transaction, even if its library is unknown. */
+export function readKnownTransaction(tx: object): ObservedTransaction {
+  const found = findContextSource(tx)?.read!(tx, readKnownTransaction) ?? readTransaction(tx);
+  return found?.watch ? found : (readProvided(tx) ?? found ?? UNSEEN);
 }
 
-function findGuarded(tx: object): ObservedTransaction | undefined {
-  return guardedTransactions.get(tx)?.observed;
+/** Returns the transaction of any object. It runs no getter or method of an object that it doesn't recognize. */
+export function readTransaction(value: object): ObservedTransaction | undefined {
+  const canInspect = isInspectable(value);
+  const matches = ({ read, methods, isProxy: needsProxy }: Source): boolean =>
+    read !== undefined &&
+    (needsProxy
+      ? isProxy(value) && methods.every((name) => name in value)
+      : canInspect && definesMethods(value, methods));
+  const source = SOURCES.find(matches);
+  if (source) return source.read!(value, readKnownTransaction);
+  // In TypeORM, a repository of a transaction and the event of a subscriber have the runner.
+  const runner = canInspect && readValue(value, 'queryRunner');
+  return isInspectable(runner) && runner !== value ? readTransaction(runner) : undefined;
+}
+
+function findTransaction(value: object, read: typeof readTransaction): ObservedTransaction | undefined {
+  return (
+    guardedTransactions.get(value)?.observed ?? (mockedLibrary(value) ? undefined : ignoringErrors(() => read(value)))
+  );
+}
+
+/** Looks only at the class, because the `instrument` of an application puts each provider into a Proxy. */
+function findContextSource(provider: object): Source | undefined {
+  const prototype: unknown = Object.getPrototypeOf(provider);
+  if (!isInspectable(prototype)) return undefined;
+  return SOURCES.find(({ hasContext, methods }) => hasContext && definesMethods(prototype, methods));
+}
+
+/** Runs no getter. It leaves out data, such as a large list or cache. */
+function fieldsOf(provider: object): object[] {
+  if (Symbol.iterator in provider) return [];
+  return Object.keys(provider)
+    .map((name) => readValue(provider, name))
+    .filter(isObject);
 }
 
 /** An object that throws, such as a revoked Proxy, must neither fail a call nor hide the other transactions. */

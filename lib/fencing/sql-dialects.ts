@@ -2,7 +2,7 @@ import { LockOptionsError } from '../common/errors.js';
 import { isClaimed, MOCK_ADVICE, TABLE, type Claim } from './fence.js';
 import type { SqlDialect, SqlSession } from './sql-session.js';
 
-/** The timeout for an idle transaction that a claim sets, unless the session has one. It ends with the transaction. */
+/** The timeout for an idle transaction that a claim sets, unless the session has a shorter one. It ends with the transaction. */
 export interface IdleTimeout {
   readonly ms: number;
   onSet(): void;
@@ -24,7 +24,8 @@ const postgres: Dialect = {
   async claim(session, table, { resources, token }, idleTimeout) {
     // As a part of the claim, this costs no round trip, and leaves no moment with a claim but no timeout.
     const timeoutColumn = idleTimeout
-      ? `, CASE current_setting(${IDLE_SETTING}) WHEN '0' THEN set_config(${IDLE_SETTING}, '${idleTimeout.ms}', true) END AS timeout`
+      ? `, CASE WHEN CAST(current_setting(${IDLE_SETTING}) AS interval) NOT BETWEEN '1ms' AND '${idleTimeout.ms}ms'
+THEN set_config(${IDLE_SETTING}, '${idleTimeout.ms}', true) END AS timeout`
       : '';
     // Adapters of applications expect each parameter once and in order. The statement starts with `INSERT`, because
     // TypeORM returns the rows of other statements in another format.
@@ -108,7 +109,7 @@ function toHex(name: string): string {
 }
 
 /** Libraries return the rows directly, in an object, or as `[rows, metadata]`. */
-async function read(session: SqlSession, sql: string, params: unknown[]): Promise<readonly unknown[]> {
+export async function read(session: SqlSession, sql: string, params: unknown[]): Promise<readonly unknown[]> {
   const result = await session.run(sql, params, true);
   const rows = Array.isArray(result) ? result : (result as { rows?: unknown } | undefined)?.rows;
   if (!Array.isArray(rows)) throw unknownResult(result);

@@ -63,17 +63,19 @@ export class CompletedWork {
 
   /**
    * Marks the work of a held lock as done. While the store does not answer, tries again for the ttl of the lock.
+   * @param onRepeat called before each further attempt
    * @returns false if the lock is not held any more
    * @throws LockUnavailableError if the store has not confirmed the mark
    */
-  add(lock: StoredLock, work: string, settings: LockSettings): Promise<boolean> {
-    return this.writeForTtl(lock, () => this.#writeMarks(lock, work, settings));
+  add(lock: StoredLock, work: string, settings: LockSettings, onRepeat?: () => void): Promise<boolean> {
+    return this.writeForTtl(lock, () => this.#writeMarks(lock, work, settings), onRepeat);
   }
 
   /** Repeats a request that writes marks, under the rules of `add`. */
   async writeForTtl(
     lock: Pick<StoredLock, 'keys' | 'ttlMs' | 'hasEnded'>,
     write: () => Promise<boolean>,
+    onRepeat?: () => void,
   ): Promise<boolean> {
     const { keys, ttlMs } = lock;
     const { clock } = this.runtime;
@@ -86,6 +88,7 @@ export class CompletedWork {
         if (lock.hasEnded) return false;
         if (isPermanent(error) || isClosed(error) || clock.monotonic() >= giveUpAt) throw error;
       }
+      onRepeat?.();
       await pause(this.runtime, Math.min(BACKOFF.pauseMs(failures), ttlMs / RETRIES_PER_TTL));
     }
   }

@@ -20,6 +20,8 @@ import type { Lock } from './lock.js';
 export interface LockLog {
   /** Something that needs attention. */
   warn(message: string): void;
+  /** Harm that has happened, or will. Default: logged with `warn`. */
+  error?(message: string): void;
   /** Progress, such as waiting for work to end at a shutdown. Default: not logged. */
   info?(message: string): void;
 }
@@ -48,7 +50,10 @@ export class LockWarnings {
   readonly #longWaits = new Map<string, { count: number }>();
   #futureTokenLoggedAt = Number.NEGATIVE_INFINITY;
 
-  constructor(private readonly log: (message: string) => void) {}
+  constructor(
+    private readonly log: (message: string) => void,
+    private readonly logError: (message: string) => void = log,
+  ) {}
 
   lost(loss: LockLostError): void {
     const { key, reason, fencingToken, explanation } = loss;
@@ -92,6 +97,14 @@ export class LockWarnings {
       const work = count === 1 ? 'Its work is done, but' : 'Their work is done, but';
       return `${locks} will be released. ${work} the store could not remember that, so it can run again: ${failures}`;
     });
+  }
+
+  repeatsSavedWork({ key }: Lock): void {
+    this.logError(
+      `The work under lock ${quote(key)} has committed a transaction of its own, and then that of its caller was rolled back. ` +
+        'It has no completion marker, so it can run again, and repeat what it has committed. ' +
+        'If the work is done after its own commit, call `await lock.complete()` there.',
+    );
   }
 
   releasedEarly({ key, label }: HeldLock): void {

@@ -2,13 +2,16 @@ import { hasMethods } from '../../common/has-methods.js';
 import { LockOptionsError } from '../../common/errors.js';
 import { dialectOfSyntax, forDriver, requireTransaction, type SqlSession } from '../sql-session.js';
 import type { Database, Guard, LibraryOptions } from '../transactions/database.js';
-import { intercept, type Interceptor } from '../transactions/interceptors.js';
+import { hookOnce, intercept, type Interceptor } from '../transactions/interceptors.js';
 import { PatchCheck } from '../transactions/patch-check.js';
 import { SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
 import { ifAny, sqlClaim, type Library } from './library.js';
-import { ignoreConnectionErrors, isPgClient } from './pg.js';
+import { ignoreConnectionErrors, isPgClient, stateOfPg, watchPg } from './pg.js';
 import { openSqlite } from './sqlite.js';
+import { TransactionWatch, type ObservedTransaction } from '../transactions/transaction-watch.js';
+import { isolationLevels, readProvided, UNSEEN, watchPromise } from '../transactions/watching.js';
+import { watchMysql } from './mysql2.js';
 
 export const drizzle: Library = {
   recognizes: (db) => hasMethods(db?.dialect, 'sqlToQuery'),
@@ -33,6 +36,14 @@ export const drizzle: Library = {
       transaction: (run, options) => transaction(db, run, options),
     };
   },
+  sources: [
+    { methods: ['$with', 'rollback'], read: readTransaction },
+    // The result of `withReplicas()` has the session of the primary.
+    {
+      methods: ['selectDistinct', 'transaction'],
+      attach: (db) => db.resultKind === 'sync' || hookTransactions(db.session),
+    },
+  ],
 };
 
 function checkPatches(db: any): PatchCheck {
@@ -83,7 +94,7 @@ function handleOf(tx: any, gate: StatementGate): object {
     transaction(call, [work, ...rest]) {
       // Some drivers keep the session in a nested transaction, and others create one.
       const runNested = (nested: any): unknown => work(nested.session === session ? nested : handleOf(nested, gate));
-      return call([runNested, ...rest]);
+      return gate.runSavepoint(() => call([runNested, ...rest]));
     },
   });
   return handle;
@@ -118,4 +129,53 @@ function withSession(db: any, session: object): any {
 
 function derive(original: object, properties: object): any {
   return Object.assign(Object.create(original), properties);
+}
+
+function readTransaction(tx: any): ObservedTransaction | undefined {
+  // A synchronous transaction has committed before locked work begins.
+  if (!tx.session || tx.resultKind === 'sync') return undefined;
+  const { client } = tx.session;
+  const provided = readProvided(tx);
+  const watch = watchOfDriver(tx);
+  if (!watch) return provided ?? UNSEEN;
+  return { state: provided?.state ?? (client.getTransactionStatus ? () => stateOfPg(client) : UNSEEN.state), watch };
+}
+
+function watchOfDriver(tx: any): (() => TransactionWatch) | undefined {
+  const { client } = tx.session;
+  if (isPgClient(client) && client.connection) return () => watchPg(client);
+  return hasMethods(client, 'beginTransaction', 'query')
+    ? () => watchMysql(client, isolationLevels.get(tx))
+    : undefined;
+}
+
+/**
+ * Other drivers, such as postgres.js, commit where the transaction itself doesn't show it.
+ * @param outerTx given for its savepoints
+ */
+function hookTransactions(target: object, outerTx?: object): void {
+  const begin: Interceptor = (call, [work, ...rest]) => {
+    const level: unknown = outerTx ? isolationLevels.get(outerTx) : rest[0]?.isolationLevel;
+    const run: Parameters<typeof watchPromise>[0] = (register, check) => {
+      const runWork = (tx: any): unknown => {
+        const watch = register(tx);
+        isolationLevels.set(tx, level);
+        hookTransactions(tx, tx);
+        if (!watchOfDriver(tx) && tx.session !== (outerTx as any)?.session) readQueries(tx.session, watch);
+        return check(work(tx));
+      };
+      return call([runWork, ...rest]);
+    };
+    return watchPromise(run, (tx) => new TransactionWatch(() => sessionOf(tx), level), outerTx);
+  };
+  hookOnce(target, { transaction: begin });
+}
+
+function readQueries(session: object, watch: TransactionWatch): void {
+  watch.statementsAreShown();
+  const prepareQuery: Interceptor = (call, args) => {
+    if (watch.noteStatement(args[0].sql) === 'rollback') watch.rolledBackTo(undefined);
+    return call(args);
+  };
+  watch.onEnd(intercept(session, { prepareQuery }));
 }

@@ -1,7 +1,8 @@
+import { clsTransactionHost } from './cls-transactional.js';
 import { drizzle } from './drizzle.js';
 import { knex } from './knex.js';
 import { kysely } from './kysely.js';
-import type { Library } from './library.js';
+import type { Library, Source } from './library.js';
 import { mikroOrm } from './mikro-orm.js';
 import { mockedLibrary } from './mock.js';
 import { mongodb } from './mongodb.js';
@@ -30,6 +31,11 @@ export const LIBRARIES: readonly Library[] = [
   sequelize,
   sqlite,
   typeOrm,
+];
+
+export const SOURCES: readonly Source[] = [
+  clsTransactionHost,
+  ...[pg, ...LIBRARIES].flatMap(({ sources }) => sources ?? []),
 ];
 
 /** An unknown object is treated like one of pg, because the adapters of applications imitate its methods. */

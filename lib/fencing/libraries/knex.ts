@@ -1,11 +1,14 @@
 import { hasMethods } from '../../common/has-methods.js';
 import { dialectOf, requireTransaction, type SqlSession } from '../sql-session.js';
 import type { Guard } from '../transactions/database.js';
-import { intercept } from '../transactions/interceptors.js';
+import { hookOnce, intercept, type Interceptor } from '../transactions/interceptors.js';
 import { PatchCheck } from '../transactions/patch-check.js';
 import { SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
 import { ifAny, sqlClaim, type Library } from './library.js';
+import { TransactionWatch, type ObservedTransaction } from '../transactions/transaction-watch.js';
+import { before, checkAndCommit, endsWith, isolationLevels, noteCommit, watchOnce } from '../transactions/watching.js';
+import { readMessagesOfPg } from './pg.js';
 
 export const knex: Library = {
   recognizes: (db) => hasMethods(db, 'raw', 'queryBuilder'),
@@ -16,6 +19,13 @@ export const knex: Library = {
     isInTransaction: () => db.isTransaction,
     transaction: (run, options) => db.transaction((trx: unknown) => run(createGuard(db, trx)), ifAny(options)),
   }),
+  sources: [
+    { methods: ['queryBuilder', 'isCompleted'], read: readTransaction },
+    {
+      methods: ['queryBuilder', 'transactionProvider'],
+      attach: ({ client }) => hookOnce(client, { transaction: begin }),
+    },
+  ],
 };
 
 function sessionOf(trx: any): SqlSession {
@@ -50,4 +60,49 @@ export function routeKnex(trx: any, gate: StatementGate, patches: PatchCheck): o
       call([(nested: unknown) => work(routeKnex(nested, gate, patches)), ...rest]),
   });
   return trx;
+}
+
+const begin: Interceptor = (call, [work, config, outer]) => {
+  const run = (trx: object): unknown => {
+    isolationLevels.set(trx, transaction.isolationLevel);
+    if (!outer) intercept(trx, { commit: (commit, args) => noteCommit(commit(args)) });
+    return work(trx);
+  };
+  const transaction = call([run, config, outer]);
+  return transaction;
+};
+
+function readTransaction(trx: any): ObservedTransaction {
+  // A savepoint commits with its parent.
+  if (trx.parentTransaction) return readTransaction(trx.parentTransaction);
+  return { state: () => (trx.isCompleted() ? 'ended' : 'open'), watch: () => watchOnce(trx, watchTransaction) };
+}
+
+function watchTransaction(trx: any): TransactionWatch {
+  const watch = new TransactionWatch(() => sessionOf(trx), isolationLevels.get(trx));
+  watch.statementsAreShown();
+  // These events also show the statements of its savepoints, which have clients of their own.
+  trx.client.on(
+    'query',
+    ({ sql }: { sql: string }) => watch.noteStatement(sql) === 'rollback' && void watch.end(false),
+  );
+  trx.client.on('query-error', (error: unknown) => void watch.noteError(error));
+  // Knex takes no more statements after this call.
+  intercept(trx, { commit: (call, args) => checkAndCommit(watch, () => call(args)) });
+  intercept(trx.client, {
+    query(call, args) {
+      const [connection, statement] = args;
+      readMessagesOfPg(watch, connection);
+      // Only the own statements of Knex are plain text.
+      return typeof statement === 'string' ? endsWith(watch, /^COMMIT/i.test(statement))(call, args) : call(args);
+    },
+  });
+  // SQL Server and Oracle end a transaction without a statement. The promise resolves also after some rollbacks.
+  let commits = true;
+  intercept(trx, { rollback: before(() => (commits = false)) });
+  trx.executionPromise.then(
+    () => watch.end(commits),
+    () => watch.end(false),
+  );
+  return watch;
 }

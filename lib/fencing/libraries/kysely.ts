@@ -1,11 +1,23 @@
 import { hasMethods } from '../../common/has-methods.js';
 import { dialectOfSyntax, forDriver, requireTransaction, type SqlSession } from '../sql-session.js';
 import type { Guard } from '../transactions/database.js';
-import { forMethods, intercept, type Interceptor } from '../transactions/interceptors.js';
+import { forMethods, hookOnce, intercept, type Interceptor } from '../transactions/interceptors.js';
 import { PatchCheck } from '../transactions/patch-check.js';
 import { SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
 import { allowOnly, sqlClaim, type Library } from './library.js';
+import { CONNECTION_WAIT_MS, TransactionWatch, type ObservedTransaction } from '../transactions/transaction-watch.js';
+import {
+  before,
+  endsWith,
+  interceptUntilEnd,
+  isolationLevels,
+  noteCommit,
+  readStatements,
+  watchOnce,
+} from '../transactions/watching.js';
+import { waitAtMost } from '../../common/promises.js';
+import { systemRuntime } from '../../common/runtime.js';
 
 const COPYING_METHODS = ['withPlugin', 'withPlugins', 'withPluginAtFront', 'withoutPlugins'];
 
@@ -23,6 +35,7 @@ export const kysely: Library = {
       return builder.execute((trx: unknown) => run(createGuard(db, trx)));
     },
   }),
+  sources: [{ methods: ['selectFrom', 'withoutPlugins'], read: readTransaction, attach }],
 };
 
 function dialectOfKysely(db: any): SqlSession['dialect'] {
@@ -33,11 +46,8 @@ function sessionOf(trx: any): SqlSession {
   requireTransaction(trx.isTransaction, 'db.transaction().execute()');
   const plain = trx.withoutPlugins();
   const dialect = dialectOfKysely(trx);
-  const run = (text: string, parameters: unknown[]): unknown => {
-    const sql = forDriver(dialect, text);
-    const query = { kind: 'RawNode', sqlFragments: [sql], parameters: [] };
-    return plain.executeQuery({ sql, parameters, query, queryId: { queryId: 'claimFence' } });
-  };
+  const run = (sql: string, params: unknown[]): unknown =>
+    plain.executeQuery(toCompiled(forDriver(dialect, sql), params));
   // `withSchema()` is a plugin, which adds the schema to each table.
   const [table] = trx.selectFrom('t').selectAll().compile().query.from.froms;
   return { dialect, schema: table.table?.schema?.name, run };
@@ -71,4 +81,71 @@ export function routeKysely(trx: any, gate: StatementGate, patches: PatchCheck):
   patches.requireMethods(executor, ['stream', ...COPYING_METHODS]);
   route(executor);
   return trx;
+}
+
+/** Each step of a builder returns a new one, which hides its options. */
+function attach(db: any): void {
+  const note = (object: object, level: unknown): object => {
+    isolationLevels.set(object, level);
+    return object;
+  };
+  const execute: Interceptor = (call, [work], builder) => {
+    const level = isolationLevels.get(builder);
+    if (work) return noteCommit(call([(trx: object) => work(note(trx, level))]));
+    return call([]).then((trx: object) => note(trx, level));
+  };
+  for (const builder of [db.transaction(), db.startTransaction()])
+    hookOnce(Object.getPrototypeOf(builder), {
+      setIsolationLevel: (call, args) => note(call(args), args[0]),
+      setAccessMode: (call, args, self) => note(call(args), isolationLevels.get(self)),
+      execute,
+    });
+}
+
+const watches = new WeakMap<object, Promise<TransactionWatch>>();
+
+function readTransaction(trx: any): ObservedTransaction | undefined {
+  if (!trx.isTransaction) return undefined;
+  // Only a transaction of `startTransaction()` has these two.
+  const state = (): 'ended' | 'unknown' => (trx.isCommitted || trx.isRolledBack ? 'ended' : 'unknown');
+  return { state, watch: () => watches.getOrInsertComputed(trx, findWatch) };
+}
+
+/**
+ * Only the connection is the same for the copies and savepoints of a transaction. But a stream keeps it, while its
+ * reader awaits the locked call. That call then gets a watch that is connected later.
+ */
+async function findWatch(trx: any): Promise<TransactionWatch> {
+  let connection: any;
+  // At the commit, the transaction itself takes no more statements.
+  const run = async (sql: string): Promise<unknown> => (connection ?? trx).executeQuery(toCompiled(sql, []));
+  const early = new TransactionWatch(() => ({ dialect: dialectOfKysely(trx), run }), isolationLevels.get(trx));
+  let watch = early;
+  const connect = async (given: object): Promise<void> => {
+    connection = given;
+    watch = watchOnce(given, () => watchConnection(given, early));
+    if (watch !== early) watch.onEnd(() => early.end(watch.hasSucceeded));
+  };
+  // Kysely refuses the connection after the end of the transaction.
+  const connected = trx
+    .getExecutor()
+    .provideConnection(connect)
+    .catch(() => early.end(false));
+  await waitAtMost(systemRuntime, CONNECTION_WAIT_MS, connected);
+  return watch;
+}
+
+function watchConnection(connection: object, watch: TransactionWatch): TransactionWatch {
+  return interceptUntilEnd(connection, watch, {
+    executeQuery: readStatements(watch),
+    streamQuery: before(() => watch.used()),
+    // Some dialects end a transaction without a statement.
+    commitTransaction: endsWith(watch, true),
+    rollbackTransaction: (call, args) => (args[0] ? call(args) : endsWith(watch, false)(call, args)),
+  });
+}
+
+function toCompiled(sql: string, parameters: unknown[]): object {
+  const query = { kind: 'RawNode', sqlFragments: [sql], parameters: [] };
+  return { sql, parameters, query, queryId: { queryId: 'nestjs-fenced-lock' } };
 }

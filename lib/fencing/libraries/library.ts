@@ -3,15 +3,37 @@ import { MOCK_ADVICE, type Claim } from '../fence.js';
 import { claimInSql } from '../sql-claim.js';
 import type { SqlSession } from '../sql-session.js';
 import type { Database, LibraryOptions } from '../transactions/database.js';
+import type { ObservedTransaction } from '../transactions/transaction-watch.js';
 
-/** All that guarded writes know about one ORM or driver. */
+/** One kind of object that leads to the transactions of the application. */
+export interface Source {
+  /** They identify the object. One is not enough, because a payment service can have `getTransactionStatus` too. */
+  readonly methods: readonly [string, string];
+  /** As a provider, the object knows the transaction of the running code, as `@Transactional()` begins it. */
+  readonly hasContext?: true;
+  /** The object is a Proxy, so only its trap `has` may run before it is recognized. */
+  readonly isProxy?: true;
+  /**
+   * Returns the transaction that the object stands for. Only its `watch` changes an object.
+   * @param readInner does the same for an object of another library
+   */
+  readonly read?: (object: any, readInner: (tx: object) => ObservedTransaction) => ObservedTransaction | undefined;
+  /** Wraps a provider, to see what only the code that begins a transaction knows. */
+  readonly attach?: (provider: any) => void;
+}
+
+/** All that the package knows about one ORM or driver. */
 export interface Library {
   /** Whether the library has created this object. It looks at methods, because no library is a dependency. */
   recognizes(db: any): boolean;
   /** Claims in a transaction of the application, for `claimFence`. */
   claim(tx: any, claim: Claim): Promise<void>;
+  /** Returns the object of that transaction, if `claimFence` gets another one. */
+  unwrap?(tx: any): object;
   /** Prepares the main object of the library for `fencedTransaction`. */
   open(db: any): Database;
+  /** Missing if locked calls see only the transactions that `fencedTransaction` begins. */
+  readonly sources?: readonly Source[];
 }
 
 const ISOLATION_LEVEL = /^(?:READ (?:UN)?COMMITTED|REPEATABLE READ|SERIALIZABLE)$/i;
@@ -64,4 +86,12 @@ export function unsupportedTransaction(db: unknown): LockOptionsError {
     'give an object with `query(sql, params)`, or a transaction of Prisma, Knex, Drizzle, Kysely, Sequelize, MikroORM or postgres.js. ' +
     `For MongoDB, give \`{ db, session }\` (see docs/database-libraries.md). ${MOCK_ADVICE}`;
   return new LockOptionsError('db', db, remedy);
+}
+
+/**
+ * A call through the provider itself would use up the answer of a spy, and have a span of its own. The method can still
+ * call others on the provider, and then `@nestjs/observe` records a span.
+ */
+export function callUnseen(provider: object, name: string, ...args: unknown[]): any {
+  return Object.getPrototypeOf(provider)[name].apply(provider, args);
 }

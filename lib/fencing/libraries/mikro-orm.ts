@@ -3,23 +3,27 @@ import { LockOptionsError } from '../../common/errors.js';
 import type { Claim } from '../fence.js';
 import { dialectOf, requireTransaction, type SqlSession } from '../sql-session.js';
 import type { Database } from '../transactions/database.js';
-import { forMethods, intercept } from '../transactions/interceptors.js';
+import { forMethods, hookOnce, intercept } from '../transactions/interceptors.js';
 import type { IdleLimit } from '../transactions/keep-alive.js';
 import { PatchCheck } from '../transactions/patch-check.js';
 import { SqlGuard } from '../transactions/sql-guard.js';
 import { routeKnex } from './knex.js';
 import { routeKysely } from './kysely.js';
-import { refuseOptions, sqlClaim, type Library } from './library.js';
+import { callUnseen, refuseOptions, sqlClaim, type Library } from './library.js';
+import type { ObservedTransaction, TransactionWatch } from '../transactions/transaction-watch.js';
+import { isolationLevels, noteCommit } from '../transactions/watching.js';
 
 export const mikroOrm: Library = {
   recognizes: (db) => hasMethods(db?.em ?? db, 'getPlatform', 'execute'),
   claim: sqlClaim((db) => sessionOf(db.em ?? db)),
+  unwrap: (db) => db.em ?? db,
   open(db) {
     // The injected entity manager stands for that of the current request or transaction. Timers and event handlers that
     // have started in a transaction still find its entity manager after the commit.
     const em = (db.em ?? db).getContext(false);
     return openManager(isCompleted(em.getTransactionContext()) ? em.fork() : em);
   },
+  sources: [{ methods: ['getUnitOfWork', 'getTransactionContext'], hasContext: true, read: readManager, attach }],
 };
 
 /** Version 6 has transactions of Knex, and version 7 those of Kysely. */
@@ -117,4 +121,31 @@ class MikroOrmGuard extends SqlGuard {
     // MikroORM flushes when its callback has ended, which would run the hooks of a flush a second time.
     const restore = intercept(this.em, { flush: async () => restore() });
   }
+}
+
+function attach(em: any): void {
+  const isOutermost = (trx: any): boolean => !trx?.parentTransaction && !trx?.savepointName;
+  hookOnce(em.driver.getConnection('write'), {
+    async begin(call, args) {
+      const trx: object = await call(args);
+      const { ctx, isolationLevel } = args[0] ?? {};
+      isolationLevels.set(trx, ctx ? isolationLevels.get(ctx) : isolationLevel);
+      return trx;
+    },
+    commit: (call, args) => noteCommit(call(args), () => isOutermost(args[0])),
+  });
+}
+
+function readManager(em: any, readInner: (tx: object) => ObservedTransaction): ObservedTransaction | undefined {
+  const trx: object | undefined = callUnseen(em, 'getTransactionContext');
+  const inner = trx && readInner(trx);
+  if (!inner?.watch) return inner;
+  const watch = async (): Promise<TransactionWatch | undefined> => {
+    const found = await inner.watch!();
+    const current = em.getContext?.(false) ?? em;
+    // Work can change an entity without a statement.
+    found?.holdsChangesIf(() => hasEntities(current) || current.getUnitOfWork(false).getPersistStack().size > 0);
+    return found;
+  };
+  return { ...inner, watch };
 }

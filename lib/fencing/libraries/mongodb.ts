@@ -6,7 +6,9 @@ import { isClaimed, TABLE, type Claim } from '../fence.js';
 import type { Database, Failure, Guard } from '../transactions/database.js';
 import { createHandle, forMethods } from '../transactions/interceptors.js';
 import { ONLY_THE_GUARD_MAY_END } from '../transactions/statement-gate.js';
-import { ifAny, unsupportedDatabase, type Library } from './library.js';
+import { callUnseen, ifAny, unsupportedDatabase, type Library } from './library.js';
+import { TransactionWatch, type ObservedTransaction } from '../transactions/transaction-watch.js';
+import { before, endsWith, interceptUntilEnd, watchOnce } from '../transactions/watching.js';
 
 /** A transaction of MongoDB. A session alone doesn't say which database has the tokens. */
 export interface MongoTransaction {
@@ -22,6 +24,7 @@ const NO_SUCH_TRANSACTION = '251';
 export const mongodb: Library = {
   recognizes: (db) => hasMethods(db?.db, 'collection') || connectionOf(db) !== undefined,
   claim: claimInMongo,
+  unwrap: ({ session }) => session,
   open(db): Database {
     const connection = connectionOf(db);
     if (!connection) throw unsupportedDatabase(db);
@@ -31,6 +34,7 @@ export const mongodb: Library = {
         connection.transaction((session: unknown) => run(new MongoGuard(connection, session)), ifAny(options)),
     };
   },
+  sources: [{ methods: ['withTransaction', 'advanceClusterTime'], read: readSession }],
 };
 
 function connectionOf(mongoose: any): any {
@@ -79,6 +83,7 @@ function explainStandalone(error: unknown): unknown {
 /** Guards one attempt of a transaction. Outside of a transaction, its session would save each write at once. */
 class MongoGuard implements Guard {
   readonly tx: object;
+  readonly driverConnection: unknown;
   #refusal: Error | undefined;
   #isClosed = false;
 
@@ -86,6 +91,7 @@ class MongoGuard implements Guard {
     private readonly connection: any,
     private readonly session: any,
   ) {
+    this.driverConnection = session;
     const refuse = async (): Promise<never> => {
       throw (this.#refusal ??= new Error(`${ONLY_THE_GUARD_MAY_END}.`));
     };
@@ -125,4 +131,22 @@ class MongoGuard implements Guard {
   hasCaused(error: unknown): boolean {
     return error !== undefined && error === this.#refusal;
   }
+}
+
+function readSession(session: object): ObservedTransaction {
+  const watch = (): TransactionWatch => watchOnce(session, watchSession);
+  // The driver repeats a transaction in the same session.
+  return { state: () => (callUnseen(session, 'inTransaction') ? 'unknown' : 'ended'), watch };
+}
+
+/** Each transaction of MongoDB reads from a snapshot. */
+function watchSession(session: object): TransactionWatch {
+  const watch = new TransactionWatch(undefined, 'snapshot');
+  watch.statementsAreShown();
+  return interceptUntilEnd(session, watch, {
+    // The driver asks this before each operation.
+    inTransaction: before(() => watch.used()),
+    commitTransaction: endsWith(watch, true),
+    abortTransaction: endsWith(watch, false),
+  });
 }

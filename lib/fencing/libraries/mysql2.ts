@@ -7,6 +7,8 @@ import { statusOfResult } from '../transactions/server-status.js';
 import { SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
 import { isolationClause, unsupportedDatabase, type Library } from './library.js';
+import { TransactionWatch } from '../transactions/transaction-watch.js';
+import { before, interceptUntilEnd, readStatements, watchOnce } from '../transactions/watching.js';
 
 /** A connection from a pool of `mysql2/promise`. */
 export interface MysqlConnection {
@@ -88,4 +90,13 @@ async function transaction(
     if (isReusable) connection.release();
     else connection.destroy();
   }
+}
+
+/** For a connection that returns promises, and is known to be in a transaction. */
+export function watchMysql(connection: MysqlConnection, level: unknown): TransactionWatch {
+  return watchOnce(connection, () => {
+    const watch = new TransactionWatch(() => sessionOf(connection), level);
+    const statements = forMethods(['query', 'execute'], readStatements(watch));
+    return interceptUntilEnd(connection, watch, { ...statements, release: before(() => watch.end(false)) });
+  });
 }

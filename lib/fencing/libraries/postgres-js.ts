@@ -103,13 +103,12 @@ class PostgresJsGuard extends SqlGuard {
 }
 
 function handleOf(tx: any, gate: StatementGate, patches: PatchCheck): object {
-  const nest: Interceptor = async (call, args) => {
-    gate.check();
+  const nest: Interceptor = (call, args) => {
     const withHandle =
       (work: any): unknown =>
       (nested: unknown) =>
         work(handleOf(nested, gate, patches));
-    return call(args.map((each) => (typeof each === 'function' ? withHandle(each) : each)));
+    return gate.runSavepoint(() => call(args.map((each) => (typeof each === 'function' ? withHandle(each) : each))));
   };
   const methods = createHandle(tx, {
     unsafe(call, args) {

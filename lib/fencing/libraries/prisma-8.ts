@@ -57,9 +57,10 @@ function sessionOf(tx: any): SqlSession {
   return { dialect: 'postgres', run };
 }
 
-/** Prisma needs the type of each column. The guard reads either a claim or the text of an expression. */
+/** Prisma needs the type of each column. The guard reads a claim, a setting, or the text of an expression. */
 function columnsOf(sql: string): object {
   const text = { codecId: 'pg/text@1', nullable: true };
+  if (sql.startsWith('SHOW')) return { transaction_isolation: text };
   if (!sql.startsWith('INSERT')) return { value: text };
   return { token: 'pg/int8@1', ...(sql.endsWith('AS timeout') && { timeout: text }) };
 }
@@ -91,10 +92,8 @@ function route(scope: any, gate: StatementGate): object {
     return new rows.constructor(readRows(rows, textOf(args[0]), gate));
   };
   const startActivity: Interceptor = async (call, args) => route(await call(args), gate);
-  const transaction: Interceptor = async (call, [work, ...rest]) => {
-    gate.check();
-    return call([(nested: object) => work(route(nested, gate)), ...rest]);
-  };
+  const transaction: Interceptor = (call, [work, ...rest]) =>
+    gate.runSavepoint(() => call([(nested: object) => work(route(nested, gate)), ...rest]));
   intercept(scope, {
     execute,
     query,

@@ -1,17 +1,28 @@
 import { hasMethods } from '../../common/has-methods.js';
 import { LockOptionsError } from '../../common/errors.js';
-import { hasCode, MYSQL_ROLLBACKS, PRISMA_WRITE_CONFLICT } from '../database-errors.js';
+import { hasCode } from '../database-errors.js';
 import { dialectOf, forDriver, requireTransaction, type SqlSession } from '../sql-session.js';
 import { FailedCommit, type Guard, type LibraryOptions } from '../transactions/database.js';
-import { intercept, type Interceptor } from '../transactions/interceptors.js';
+import { hookOnce, intercept, type Interceptor } from '../transactions/interceptors.js';
 import { PatchCheck, type Explanation } from '../transactions/patch-check.js';
-import { preparedProbeOf } from '../transactions/server-status.js';
 import { isMissingMark, SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
-import { verifiedTransactions } from './hidden-rollbacks.js';
 import { ifAny, sqlClaim, type Library } from './library.js';
+import { TransactionWatch, type ObservedTransaction } from '../transactions/transaction-watch.js';
+import {
+  after,
+  checkAndCommit,
+  endsWith,
+  isolationLevels,
+  noteCommit,
+  readStatements,
+  UNSEEN,
+} from '../transactions/watching.js';
+import { setImmediate } from '../../common/runtime.js';
 
 const CANNOT_BE_PREPARED = '1295';
+const TRANSACTION_CLOSED = 'P2028';
+const SCOPE = Symbol.for('prisma.client.transaction.scope_context');
 
 const UNKNOWN_SCHEMA =
   'fencedTransaction() no longer finds the schema of the adapter. Without the option `schema`, it can claim in another table of tokens, and accept a stale token.';
@@ -34,6 +45,7 @@ export const prisma: Library = {
     isInTransaction: () => !hasMethods(db, '$connect'),
     transaction: (run, options) => transaction(db, run, options),
   }),
+  sources: [{ methods: ['$queryRawUnsafe', '$executeRawUnsafe'], isProxy: true, read: readTransaction, attach }],
 };
 
 function sessionOf(tx: any): SqlSession {
@@ -42,6 +54,7 @@ function sessionOf(tx: any): SqlSession {
   return {
     dialect,
     schema: tx._engineConfig?.adapter?.options?.schema,
+    preparesAll: true,
     run: (sql, params, reads) =>
       tx[reads ? '$queryRawUnsafe' : '$executeRawUnsafe'](forDriver(dialect, sql), ...params),
   };
@@ -52,17 +65,14 @@ function transaction(db: any, run: (guard: Guard) => Promise<void>, options: Lib
   // one. An extension for queries would also copy their arguments, which loses methods such as `toJSON()`.
   const client = db.$extends?.({}) ?? db;
   const runWith = (Class: typeof SqlGuard, tx: any): Promise<void> => {
-    const patches = new PatchCheck('@prisma/client', typeof tx._clientVersion === 'string');
+    const patches = new PatchCheck('@prisma/client', isReal(tx));
     patches.require(db._engineConfig !== undefined, UNKNOWN_SCHEMA);
     const connect = (gate: StatementGate): object => {
       if (client !== db) intercept(client, { _executeRequest: requestThrough(gate) });
       if (tx._executeRequest !== client._executeRequest) patches.foundBypass(WRAPPER);
       return tx;
     };
-    const rollbackCodes = [...MYSQL_ROLLBACKS, PRISMA_WRITE_CONFLICT];
-    const session = sessionOf(tx);
-    verifiedTransactions.add(tx);
-    return run(new Class({ session, handle: db, patches, connect, rollbackCodes, probe: preparedProbeOf(session) }));
+    return run(new Class({ session: sessionOf(tx), handle: db, patches, connect }));
   };
   // Prisma prepares each statement, and MySQL can't prepare `SAVEPOINT`. A nested transaction of Prisma has one.
   const callback = (tx: any): Promise<void> =>
@@ -113,4 +123,84 @@ class PrismaGuard extends SqlGuard {
       throw Object.assign(new LockOptionsError('db', 'of this version of Prisma', remedy), { cause });
     });
   }
+}
+
+/** A deep mock is a Proxy too, but has no version. */
+function isReal(client: any): boolean {
+  return typeof client._clientVersion === 'string';
+}
+
+/** Clients with extensions, and transactions, inherit the method. */
+function attach(client: any): void {
+  const $transaction: Interceptor = (call, args, self) => {
+    const [work, options] = args;
+    if (typeof work !== 'function') return call(args);
+    const isNested = !('$connect' in self);
+    const level: unknown = options?.isolationLevel ?? self._engineConfig.transactionOptions.isolationLevel;
+    const run = (tx: object): unknown => {
+      isolationLevels.set(tx, isNested ? isolationLevels.get(self) : level);
+      return work(tx);
+    };
+    return noteCommit(call([run, ...args.slice(1)]), () => !isNested);
+  };
+  if (isReal(client)) hookOnce(client, { $transaction });
+}
+
+function readTransaction(tx: object): ObservedTransaction | undefined {
+  return '$connect' in tx || !isReal(tx) ? undefined : { ...UNSEEN, watch: () => watchTransaction(tx) };
+}
+
+interface OpenTransaction {
+  readonly watch: TransactionWatch;
+  /** The nested transactions that are open, and the outermost one. Version 6 has none. */
+  readonly stack: readonly unknown[] | undefined;
+}
+
+/** By the engine, and then by the id of the transaction. */
+const openTransactions = new WeakMap<object, Map<unknown, OpenTransaction>>();
+
+async function watchTransaction(tx: any): Promise<TransactionWatch | undefined> {
+  const stack: unknown[] | undefined = tx[SCOPE]?.scopeState?.stack;
+  if (stack?.length === 0) return undefined;
+  const open = openTransactions.getOrInsertComputed(tx._engine, () => watchClient(tx));
+  let id: unknown;
+  // The callback gets the transaction at once, and sends nothing.
+  void tx._createPrismaPromise(async (given: { id: unknown }) => (id = given.id)).then();
+  const known = open.get(id);
+  if (known) return known.watch;
+  const level = tx._activeProvider === 'mongodb' ? 'snapshot' : isolationLevels.get(tx);
+  const watch = new TransactionWatch(() => sessionOf(tx), level);
+  watch.statementsAreShown();
+  open.set(id, { watch, stack });
+  watch.onEnd(() => open.delete(id));
+  // Only a statement shows whether a transaction of version 6 has ended already.
+  if (!stack)
+    await tx.$queryRawUnsafe('SELECT 1').catch((error: any) => error?.code === TRANSACTION_CLOSED && watch.end(false));
+  return watch;
+}
+
+/** All transactions of a client share its engine and its handler of requests. */
+function watchClient({ _engine: engine, _requestHandler: handler }: any): Map<unknown, OpenTransaction> {
+  const open = new Map<unknown, OpenTransaction>();
+  const request: Interceptor = (call, args) => {
+    const [{ transaction: given, args: statement }] = args;
+    const watch = open.get(given?.id)?.watch;
+    return watch ? readStatements(watch)(() => call(args), [statement?.query]) : call(args);
+  };
+  const transaction: Interceptor = (call, args) => {
+    const [action, , info] = args;
+    const { watch, stack } = open.get(action === 'start' ? info?.newTxId : info?.id) ?? {};
+    if (!watch) return call(args);
+    if (!stack || stack.length <= 1) {
+      const end = (): unknown => endsWith(watch, action === 'commit')(call, args);
+      return action === 'commit' ? checkAndCommit(watch, end) : end();
+    }
+    if (action === 'start') watch.savepointSet(stack.at(-1));
+    if (action === 'rollback') watch.rolledBackTo(stack.at(-1));
+    // If the outermost callback ends before a nested one, Prisma rolls back each level, and then empties the stack.
+    return after(call(args), () => void setImmediate(() => stack.length === 0 && void watch.end(false)));
+  };
+  intercept(handler, { request });
+  intercept(engine, { transaction });
+  return open;
 }

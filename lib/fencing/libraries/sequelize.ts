@@ -1,11 +1,17 @@
 import { hasMethods } from '../../common/has-methods.js';
 import { dialectOf, numberParameters, requireTransaction, type SqlSession } from '../sql-session.js';
 import type { Database, Guard } from '../transactions/database.js';
-import { forMethods, intercept } from '../transactions/interceptors.js';
+import { forMethods, hookOnce, intercept, type Interceptor } from '../transactions/interceptors.js';
 import { PatchCheck } from '../transactions/patch-check.js';
 import { SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
 import { refuseOptions, sqlClaim, unsupportedDatabase, type Library } from './library.js';
+import { TransactionWatch, type ObservedTransaction } from '../transactions/transaction-watch.js';
+import { before, checkAndCommit, endsWith, noteCommit, readStatements, watchOnce } from '../transactions/watching.js';
+import { readMessagesOfPg } from './pg.js';
+
+/** Those of the drivers. */
+const STATEMENT_METHODS = ['query', 'execute', 'all', 'run'];
 
 export const sequelize: Library = {
   recognizes: (db) => isMainObject(db) || isMainObject(db?.sequelize),
@@ -19,6 +25,16 @@ export const sequelize: Library = {
         db.transaction({ ...refuseOptions(options, 'transaction') }, (transaction: unknown) => guard(transaction, run)),
     };
   },
+  sources: [
+    {
+      methods: ['getDialect', 'getQueryInterface'],
+      hasContext: true,
+      // `_cls` is the namespace of `useCLS`.
+      read: (db) => readTransaction(Object.getPrototypeOf(db).constructor._cls?.get('transaction')),
+      attach: ({ queryInterface }) => hookOnce(queryInterface, { commitTransaction }),
+    },
+    { methods: ['afterCommit', 'rollback'], read: readTransaction },
+  ],
 };
 
 function isMainObject(db: unknown): boolean {
@@ -46,7 +62,7 @@ async function guard(transaction: any, run: (guard: Guard) => Promise<void>): Pr
     // deadlock, it does that at once, and the connection can already belong to other code.
     const send = gate.shared((call, args) => (transaction.finished ? call(args) : gate.asynchronous(call, args)));
     gate.watch(transaction.connection);
-    restore = intercept(transaction.connection, forMethods(['query', 'execute', 'all', 'run'], send));
+    restore = intercept(transaction.connection, forMethods(STATEMENT_METHODS, send));
     return transaction;
   };
   const isEndedByWork = (): boolean => Boolean(transaction.finished);
@@ -60,4 +76,45 @@ async function guard(transaction: any, run: (guard: Guard) => Promise<void>): Pr
   } finally {
     restore?.();
   }
+}
+
+const commitTransaction: Interceptor = (call, args) => {
+  // Version 5 needs its own promise of Bluebird back. Its caller handles an error.
+  const commit = call(args);
+  noteCommit(commit, () => !args[0].parent).then(undefined, () => undefined);
+  return commit;
+};
+
+function readTransaction(transaction: any): ObservedTransaction | undefined {
+  // A stand-in of a test never ends.
+  if (!transaction?.sequelize) return undefined;
+  if (transaction.parent) return readTransaction(transaction.parent);
+  const watch = (): TransactionWatch => watchOnce(transaction, watchTransaction);
+  // The types of Sequelize lack `finished`, so its absence proves nothing.
+  return { state: () => (transaction.finished ? 'ended' : 'unknown'), watch };
+}
+
+function watchTransaction(transaction: any): TransactionWatch {
+  const { connection, options } = transaction;
+  const watch = new TransactionWatch(() => sessionOf(transaction), options?.isolationLevel);
+  readMessagesOfPg(watch, connection);
+  const restore = intercept(connection, {
+    ...forMethods(STATEMENT_METHODS, readStatements(watch)),
+    // The driver of SQL Server has methods for savepoints, which take a callback and the name.
+    execSql: before(() => watch.used()),
+    saveTransaction: before((_callback, name) => watch.savepointSet(name)),
+    rollbackTransaction: before((_callback, name) => watch.rolledBackTo(name)),
+  });
+  watch.onEnd(restore);
+  let commits = false;
+  intercept(transaction, {
+    commit(call, args) {
+      commits = true;
+      return checkAndCommit(watch, () => endsWith(watch, true)(call, args));
+    },
+    rollback: endsWith(watch, false),
+    // The hooks of `afterCommit` can ask for a kept key. Without `forceCleanup`, this also follows a failed commit.
+    cleanup: before(() => transaction.forceCleanup && watch.end(commits)),
+  });
+  return watch;
 }

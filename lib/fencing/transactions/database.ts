@@ -1,6 +1,7 @@
 import type { FencedTransactionError } from '../../common/errors.js';
 import type { Claim } from '../fence.js';
 import type { IdleLimit } from './keep-alive.js';
+import type { TransactionWatch } from './transaction-watch.js';
 
 /** The options of a call that belong to the database library. */
 export type LibraryOptions = Readonly<Record<string, any>>;
@@ -35,6 +36,8 @@ export interface Guard {
   readonly tx: object;
   /** The connection of the driver, if the library shows it. */
   readonly driverConnection?: unknown;
+  /** For the locked calls in the work, if the library has no watch of its own. */
+  createWatch?(): TransactionWatch;
   /** Returns a text that is equal for all connections to this database, or undefined if a claim never waits. */
   identify(): Promise<string | undefined>;
   /** @param idleLimit given with the first claim, from which on the transaction blocks later holders */

@@ -1,7 +1,7 @@
 import { patch } from '../../common/patch.js';
 
 /** Runs in place of a method. `call` calls the method itself. */
-export type Interceptor = (call: (args: any[]) => any, args: any[]) => unknown;
+export type Interceptor = (call: (args: any[]) => any, args: any[], self?: any) => unknown;
 /** By the name of the method. Names that an object lacks are skipped. */
 export type Interceptors = Readonly<Record<PropertyKey, Interceptor>>;
 
@@ -40,7 +40,17 @@ export function createHandle<T extends object>(
 /** Replaces methods of an object that the library passes to the work itself. Returns a function that restores them. */
 export function intercept(target: any, interceptors: Interceptors): () => void {
   const restorers = Reflect.ownKeys(interceptors).map((name) =>
-    patch(target ?? {}, name, (call, ...args) => interceptors[name]!((actual) => call(...actual), args)),
+    patch(target ?? {}, name, function (call, ...args) {
+      return interceptors[name]!((actual) => call(...actual), args, this);
+    }),
   );
   return () => restorers.forEach((restore) => restore());
+}
+
+const hooked = new WeakSet<object>();
+
+/** Replaces methods for good. Several providers and applications can lead to the same object. */
+export function hookOnce(target: object, interceptors: Interceptors): void {
+  if (!hooked.has(target)) intercept(target, interceptors);
+  hooked.add(target);
 }

@@ -22,13 +22,10 @@ export function probeOf(session: SqlSession): Probe | undefined {
   if (session.dialect === 'sqlite') {
     return probeByRefusal(session, 'BEGIN', (error) => hasMessage(error, 'within a transaction'));
   }
+  // MySQL can't prepare a savepoint.
+  if (session.preparesAll)
+    return probeByRefusal(session, 'SET TRANSACTION READ WRITE', (error) => hasCode(error, '1568'));
   return { statements: SAVEPOINT_PROBE, isOpen: () => isInTransaction(session) };
-}
-
-/** For a library that prepares each statement, which MySQL can't do with a savepoint. */
-export function preparedProbeOf(session: SqlSession): Probe | undefined {
-  if (session.dialect !== 'mysql') return probeOf(session);
-  return probeByRefusal(session, 'SET TRANSACTION READ WRITE', (error) => hasCode(error, '1568'));
 }
 
 /** @param statement one that the server refuses only in a transaction */

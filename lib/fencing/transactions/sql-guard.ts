@@ -6,8 +6,9 @@ import type { SqlSession } from '../sql-session.js';
 import type { Failure, Guard } from './database.js';
 import { keepAlive, SIGN_OF_LIFE, type IdleLimit } from './keep-alive.js';
 import type { PatchCheck } from './patch-check.js';
-import { probeOf, type Probe } from './server-status.js';
+import { probeOf } from './server-status.js';
 import { ONLY_THE_GUARD_MAY_END, StatementGate } from './statement-gate.js';
+import { TransactionWatch } from './transaction-watch.js';
 
 const MARK = 'fence_claimed';
 /** The codes of PostgreSQL and MySQL for a cursor or a savepoint that doesn't exist. SQLite has only a message. */
@@ -48,10 +49,6 @@ export interface SqlGuardOptions {
   readonly sessionOfWork?: (tx: object) => SqlSession;
   /** Whether the last check has failed with this error because the work has called a method that ends the transaction. */
   isEndedByWork?(error: unknown): boolean;
-  /** Replaces the default of `StatementGate`. */
-  readonly rollbackCodes?: readonly string[];
-  /** Replaces the usual probe of the database. */
-  readonly probe?: Probe | undefined;
   /** The connection of the driver, which may have the status of the transaction. */
   readonly connection?: unknown;
   /** Whether the process can end if the server closes the connection. The transaction then gets no idle timeout. */
@@ -67,11 +64,16 @@ export class SqlGuard implements Guard {
   #stopKeepAlive: (() => Promise<void>) | undefined;
 
   constructor(private readonly options: SqlGuardOptions) {
-    const { session, rollbackCodes, probe = probeOf(session) } = options;
-    this.gate = new StatementGate(session.dialect, rollbackCodes, probe);
+    this.gate = new StatementGate(options.session.dialect, probeOf(options.session));
     this.driverConnection = options.connection;
     this.gate.watch(options.connection);
     this.tx = options.connect(this.gate);
+  }
+
+  createWatch(): TransactionWatch {
+    const watch = new TransactionWatch(() => this.options.session);
+    this.gate.reportTo(watch);
+    return watch;
   }
 
   async identify(): Promise<string | undefined> {

@@ -1,12 +1,13 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { EventEmitter } from 'node:events';
 import { LockOptionsError } from '../../common/errors.js';
-import { hasCode, IN_FAILED_TRANSACTION, MYSQL_ROLLBACKS } from '../database-errors.js';
+import { hasCode, IN_FAILED_TRANSACTION, ROLLBACKS } from '../database-errors.js';
 import type { SqlDialect } from '../sql-session.js';
 import type { Failure } from './database.js';
 import type { Interceptor } from './interceptors.js';
 import { statusOfConnection, statusOfResult, type Probe } from './server-status.js';
-import { kindOf, type StatementKind } from './statement-kinds.js';
+import { kindOf, textOf, type StatementKind } from './statement-kinds.js';
+import type { TransactionWatch } from './transaction-watch.js';
 
 export const ONLY_THE_GUARD_MAY_END = 'Only fencedTransaction may end this transaction';
 
@@ -33,13 +34,12 @@ export class StatementGate {
   #currentTurn: object | undefined;
   #runningStatements = 0;
   #connection: unknown;
+  #watch: TransactionWatch | undefined;
   /** `doubtful` after a statement that may have ended the transaction, until the probe has asked the server. */
   #status: 'open' | 'doubtful' | 'probing' = 'open';
 
-  /** @param rollbackCodes the codes of the errors after which MySQL has rolled back */
   constructor(
     readonly dialect: SqlDialect,
-    private readonly rollbackCodes: readonly string[] = MYSQL_ROLLBACKS,
     private readonly probe?: Probe,
   ) {}
 
@@ -58,6 +58,25 @@ export class StatementGate {
   /** Makes the gate read the status of the transaction from this connection of the driver, if it has one. */
   watch(connection: unknown): void {
     this.#connection = connection;
+  }
+
+  /** For a library that shows its statements and savepoints only here. */
+  reportTo(watch: TransactionWatch): void {
+    this.#watch = watch;
+    watch.statementsAreShown();
+  }
+
+  /** For a nested transaction that the library begins and ends with statements of its own. */
+  async runSavepoint(run: () => unknown): Promise<unknown> {
+    this.check();
+    const savepoint = {};
+    this.#watch?.savepointSet(savepoint);
+    try {
+      return await run();
+    } catch (error) {
+      this.#watch?.rolledBackTo(savepoint);
+      throw error;
+    }
   }
 
   /**
@@ -82,6 +101,7 @@ export class StatementGate {
     const kind = kindOf(textOf(statement), this.dialect);
     if (kind === 'ending') this.#noteEnding();
     this.#requireOpen();
+    this.#watch?.noteStatement(textOf(statement));
     return kind;
   }
 
@@ -101,7 +121,7 @@ export class StatementGate {
 
   noteError(error: unknown): void {
     if (!hasCode(error, IN_FAILED_TRANSACTION)) this.lastError = error;
-    if (this.dialect === 'mysql' && hasCode(error, ...this.rollbackCodes)) {
+    if (this.dialect === 'mysql' && hasCode(error, ...ROLLBACKS)) {
       this.failure ??= { reason: 'rolled-back', cause: error };
     }
   }
@@ -205,11 +225,4 @@ export class StatementGate {
     this.send(args[0], run).catch((error: unknown) => isAnswered || callback(error));
     return returned;
   }
-}
-
-/** Libraries take a statement as text, in an object, or as the first part of a template or of a list. */
-function textOf(statement: any): string {
-  if (Array.isArray(statement)) return textOf(statement[0]);
-  const text: unknown = statement?.sql ?? statement?.text ?? statement;
-  return typeof text === 'string' ? text : '';
 }

@@ -19,6 +19,7 @@ const DIAGNOSTICS =
 
 /** Begins a body with statements of its own, in which `BEGIN` and `END` belong to a block. */
 const BODY = /\bBEGIN\s+(?:NOT\s+)?ATOMIC\b|^CREATE\s+(?:TEMP\w*\s+)?TRIGGER\b[^]*\bBEGIN\b/i;
+const QUOTED_NAME = /^["`][\w-]+["`]$/;
 const BLOCK_WORD = /^(?:BEGIN|END)\b/i;
 
 /** The parts of a text in which a semicolon or a keyword means nothing. A part of a template can end inside of one. */
@@ -66,10 +67,12 @@ function isEnding(statement: string, dialect: SqlDialect): boolean {
   return ENDING.test(statement) || (dialect === 'mysql' && IMPLICIT_COMMITS.some((each) => each.test(statement)));
 }
 
-/** Returns the statements without their comments, and with `''` for each quoted part. */
-function splitStatements(sql: string, dialect: SqlDialect): string[] {
+/** Returns the statements without their comments, and with `''` for each quoted part but a simple name. */
+export function splitStatements(sql: string, dialect: SqlDialect): string[] {
   return sql
-    .replace(QUOTES_AND_COMMENTS[dialect]!, (part) => (/^[-#/]/.test(part) ? ' ' : "''"))
+    .replace(QUOTES_AND_COMMENTS[dialect]!, (part) =>
+      /^[-#/]/.test(part) ? ' ' : QUOTED_NAME.test(part) ? part : "''",
+    )
     .split(';')
     .map((statement) => statement.trim())
     .filter((statement) => statement !== '');
@@ -77,4 +80,11 @@ function splitStatements(sql: string, dialect: SqlDialect): string[] {
 
 function anyOf(...patterns: RegExp[]): RegExp {
   return new RegExp(patterns.map(({ source }) => source).join('|'), 'g');
+}
+
+/** Libraries take a statement as text, in an object, or as the first part of a template or of a list. */
+export function textOf(statement: any): string {
+  if (Array.isArray(statement)) return textOf(statement[0]);
+  const text: unknown = statement?.sql ?? statement?.text ?? statement;
+  return typeof text === 'string' ? text : '';
 }

@@ -1,11 +1,124 @@
-import { Keeper, type ObservedKeeper } from '../../locks/units/keeper.js';
+import { waitAtMost } from '../../common/promises.js';
+import { systemRuntime } from '../../common/runtime.js';
+import { Keeper, type ObservedKeeper, type Snapshot } from '../../locks/units/keeper.js';
+import { scopesOf } from '../../locks/units/lock-scope.js';
+import { hasCode, IN_FAILED_TRANSACTION, ROLLBACKS } from '../database-errors.js';
+import { read } from '../sql-dialects.js';
+import type { SqlDialect, SqlSession } from '../sql-session.js';
+import { probeOf } from './server-status.js';
+import { kindOf, splitStatements } from './statement-kinds.js';
 
 /** A transaction of any database library. */
 export type ObservedTransaction = ObservedKeeper<TransactionWatch>;
 
+const SAVEPOINT =
+  /^(?:(savepoint|save\s+transaction)|(release)(?:\s+savepoint)?|rollback\s+(?:(?:work\s+|transaction\s+)?to(?:\s+savepoint)?|transaction))\s+["`]?([^\s"`]+)/i;
+const ROLLBACK = /^(?:rollback|abort|prepare)\b/i;
+const SNAPSHOT_LEVEL = /repeatable.?read|snapshot/i;
+/** Neither takes a snapshot. MySQL shows only the level of the session, and older versions call it `tx_isolation`. */
+const SHOW_LEVEL: Partial<Record<SqlDialect, string>> = {
+  postgres: 'SHOW transaction_isolation',
+  mysql: "SHOW VARIABLES LIKE 't%_isolation'",
+};
+/** A stream can keep the connection, while its reader awaits the locked call. */
+export const CONNECTION_WAIT_MS = 1000;
+
 /** What happens to one transaction of the application, from the first locked call in it until its end. */
-export class TransactionWatch extends Keeper {
+export class TransactionWatch extends Keeper implements Snapshot {
+  readonly #session: SqlSession | undefined;
   readonly #savepoints: { readonly name: unknown; readonly workCount: number }[] = [];
+  #level: unknown;
+  #levelFound: Promise<void> | undefined;
+  /** Undefined if nothing shows its statements. */
+  #uses: number | undefined;
+  #hasUnsentChanges = (): boolean => false;
+  /** `doubtful` after a statement that may have rolled it back. With `verified`, other code finds that out. */
+  #status: 'open' | 'doubtful' | 'verified' = 'open';
+
+  /** @param level the isolation level in the options of the transaction, in the spelling of its library */
+  constructor(openSession?: () => SqlSession, level?: unknown) {
+    super();
+    this.#level = level;
+    try {
+      this.#session = openSession?.();
+    } catch {
+      // No statement is known for this database, such as SQL Server.
+    }
+  }
+
+  get hasSnapshot(): boolean {
+    return SNAPSHOT_LEVEL.test(String(this.#level));
+  }
+
+  get showsUse(): boolean {
+    return this.#uses !== undefined;
+  }
+
+  get isVerified(): boolean {
+    return this.#status === 'verified';
+  }
+
+  override async findSnapshot(): Promise<Snapshot> {
+    if (!this.#level) await (this.#levelFound ??= waitAtMost(systemRuntime, CONNECTION_WAIT_MS, this.#askForLevel()));
+    return this;
+  }
+
+  override watchUse(): () => boolean {
+    const uses = this.#uses;
+    return () => uses !== undefined && uses === this.#uses && !this.#hasUnsentChanges();
+  }
+
+  statementsAreShown(): void {
+    this.#uses ??= 0;
+  }
+
+  /** For a library that sends changes only at the commit. */
+  holdsChangesIf(hasUnsentChanges: () => boolean): void {
+    this.#hasUnsentChanges = hasUnsentChanges;
+  }
+
+  /** Other code will report a rollback that the library hides. */
+  verified(level?: unknown): void {
+    this.#status = 'verified';
+    this.#level ??= level;
+  }
+
+  /** @throws LockOptionsError if the running work must not use the transaction */
+  used(): void {
+    for (const { snapshotCheck } of scopesOf()) snapshotCheck?.used(this);
+    if (this.#uses !== undefined) this.#uses++;
+  }
+
+  /** Call this before the text is sent. Returns how it ends the transaction. Throws like `used`. */
+  noteStatement(sql: string): 'commit' | 'rollback' | undefined {
+    const dialect = this.#session?.dialect ?? 'postgres';
+    const statements = splitStatements(sql, dialect).filter((statement) => !this.#noteSavepoint(statement));
+    if (statements.length === 0 && sql !== '') return undefined;
+    const kind = kindOf(sql, dialect);
+    if (kind === 'ending') return statements.some((statement) => ROLLBACK.test(statement)) ? 'rollback' : 'commit';
+    if (kind === 'unknown') this.#doubt();
+    return void this.used();
+  }
+
+  /**
+   * At a deadlock, MySQL rolls back at once, and then commits each later statement by itself. So only the moment of the
+   * error separates the work that is lost from the work that is saved.
+   */
+  async noteError(error: unknown): Promise<void> {
+    if (this.#session?.dialect === 'mysql' && hasCode(error, ...ROLLBACKS)) await this.end(false);
+    else this.#doubt();
+  }
+
+  /**
+   * If the application catches an error, its library can report a commit although the server has rolled back. So this
+   * asks the server, but only if a marker waits for the commit. Undefined if it needs no request. Never rejects.
+   */
+  checkBeforeCommit(session = this.#session): Promise<unknown> | undefined {
+    const canHide = session?.dialect === 'postgres' || (session?.dialect === 'mysql' && this.#status === 'doubtful');
+    if (!canHide || this.isVerified || this.workCount === 0) return undefined;
+    this.verified();
+    return canCommit(session).then((can) => can || this.end(false));
+  }
 
   savepointSet(name: unknown): void {
     this.#savepoints.push({ name, workCount: this.workCount });
@@ -24,5 +137,35 @@ export class TransactionWatch extends Keeper {
 
   #indexOf(name: unknown): number {
     return this.#savepoints.findLastIndex((savepoint) => savepoint.name === name);
+  }
+
+  /** Returns false for any other statement. */
+  #noteSavepoint(statement: string): boolean {
+    const [, sets, releases, name] = SAVEPOINT.exec(statement.toLowerCase()) ?? [];
+    if (name === undefined) return false;
+    if (sets) this.savepointSet(name);
+    else if (releases) this.savepointReleased(name);
+    else this.rolledBackTo(name);
+    return true;
+  }
+
+  #doubt(): void {
+    if (!this.isVerified) this.#status = 'doubtful';
+  }
+
+  async #askForLevel(): Promise<void> {
+    const statement = this.#session && SHOW_LEVEL[this.#session.dialect];
+    if (statement) this.#level = JSON.stringify(await read(this.#session, statement, []));
+  }
+}
+
+async function canCommit(session: SqlSession): Promise<boolean> {
+  try {
+    // After a failed statement, PostgreSQL refuses all others.
+    if (session.dialect === 'postgres') await session.run('SELECT 1', [], true);
+    return (await probeOf(session)?.isOpen()) ?? true;
+  } catch (error) {
+    // After any other error, the commit itself shows the outcome.
+    return !hasCode(error, IN_FAILED_TRANSACTION);
   }
 }

@@ -15,6 +15,8 @@ export interface Completion {
   readonly marks: readonly Mark[];
   /** Called if the store has not confirmed the marks. The key is then released without them. */
   onUnmarked(error: unknown): void;
+  /** Called before each further attempt. */
+  readonly onRepeat?: () => void;
 }
 
 /**
@@ -57,7 +59,7 @@ export class MarkedRelease {
     };
     let isOwner: boolean | undefined;
     try {
-      isOwner = await completedWork.writeForTtl(writer, () => this.#write());
+      isOwner = await completedWork.writeForTtl(writer, () => this.#write(), completion.onRepeat);
     } catch (error) {
       completion.onUnmarked(error);
     }

@@ -33,7 +33,7 @@ export class LateRefusals {
   #lastStep: LastStep | undefined;
   #due: Promise<void> | undefined;
 
-  constructor(private readonly log: Required<LockLog>) {}
+  constructor(private readonly log: Omit<Required<LockLog>, 'error'>) {}
 
   /** For a call whose wait the shutdown has ended, if no request, job or outer lock reports that. */
   waitEnded(key: string): void {

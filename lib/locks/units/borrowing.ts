@@ -87,6 +87,11 @@ export class Borrowing {
     }
   }
 
+  /** Whether other units have had all these keys before the keeper, so that it has read nothing without them. */
+  areOlderThan(kept: KeptKeys, keys: Keys): boolean {
+    return keys.every((key) => (this.#keeperOf(key) ?? kept) !== kept);
+  }
+
   /** @throws LockDoneError if an earlier call has done the work, whose marker waits for its keeper */
   refuseDone(keys: Keys, settings: LockSettings): void {
     if (this.#around.some((kept) => kept.hasDone(keys, settings))) throw new LockDoneError(keys[0], settings.once!);

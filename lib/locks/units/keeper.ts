@@ -3,13 +3,21 @@ export interface KeptWork {
   readonly isUndone: boolean;
 }
 
+/** Says whether a keeper reads the data as they were before a lock that is taken inside of it. */
+export interface Snapshot {
+  /** Can become true later, if the database answers late. */
+  readonly hasSnapshot: boolean;
+  /** Whether the keeper tells the running work of each use. */
+  readonly showsUse: boolean;
+}
+
 /** A keeper of another package, such as a transaction. Watching it has a cost, so only a call for a lock does that. */
 export interface ObservedKeeper<Watch extends Keeper = Keeper> {
   /** `unknown` if its package doesn't say it, or uses the same object for later keepers. */
-  state(): 'open' | 'ended' | 'unknown';
+  readonly state: () => 'open' | 'ended' | 'unknown';
   /** Returns the same keeper for all objects that lead to it. Missing if nothing shows its end. */
   readonly watch?: (() => Promise<Watch | undefined> | Watch | undefined) | undefined;
-  /** Set if an exclusive lock must last until its end, although it has no `watch`. Returns the error for such a call. */
+  /** Set if an exclusive lock must last until its end. Returns the error for such a call, if `watch` is missing or throws. */
   readonly refuse?: (key: string) => Error;
 }
 
@@ -24,7 +32,6 @@ export class Keeper {
   readonly #work: { isUndone: boolean }[] = [];
   readonly #listeners: (() => unknown)[] = [];
   #settled: Promise<unknown> | undefined;
-  #writes = 0;
 
   get isOpen(): boolean {
     return this.#state === 'open';
@@ -32,11 +39,6 @@ export class Keeper {
 
   get hasSucceeded(): boolean {
     return this.#state === 'succeeded';
-  }
-
-  /** The number of changes that it would undo. It stays 0 if nothing shows them. */
-  get writes(): number {
-    return this.#writes;
   }
 
   /** How many pieces of work wait for its success to save their markers. */
@@ -49,14 +51,19 @@ export class Keeper {
     return this.#settled;
   }
 
-  /** The keeper must be open. */
+  /** After the end, it calls the listener at once. */
   onEnd(listener: () => unknown): void {
-    this.#listeners.push(listener);
+    if (this.isOpen) this.#listeners.push(listener);
+    else listener();
   }
 
-  written(): void {
-    this.#writes++;
+  /** Returns a function that tells later whether nothing has used the keeper since now. False proves nothing. */
+  watchUse(): () => boolean {
+    return () => false;
   }
+
+  /** Only for a keeper that can read from a snapshot. Never rejects. */
+  findSnapshot?(): Promise<Snapshot>;
 
   workEnded(): KeptWork {
     const work = { isUndone: this.#state === 'failed' };

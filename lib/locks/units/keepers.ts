@@ -39,15 +39,21 @@ export class Keepers {
 
   /**
    * Begins to watch the keepers around a call. Undefined if there are none.
-   * @throws the refusal of a keeper that the lock must outlast, if nothing shows its end
+   * It rejects with the refusal of a keeper that the lock must outlast, if nothing shows its end.
    */
   watchAround(units: Units, key: string, settings: LockSettings): Promise<KeptKeys[]> | undefined {
     if (settings.isElection || settings.slots !== undefined) return undefined;
     const open = this.findAround(units, settings);
     if (open.length === 0) return undefined;
-    const refuse = settings.mode === 'exclusive' && open.find((keeper) => keeper.refuse)?.refuse;
-    if (refuse) throw refuse(key);
-    return Promise.all(open.map(watchOf)).then((keepers) =>
+    const watchOrRefuse = async (keeper: ObservedKeeper): Promise<Keeper | undefined> => {
+      if (!keeper.refuse || settings.mode !== 'exclusive') return watchOf(keeper);
+      try {
+        return await keeper.watch!();
+      } catch (cause) {
+        throw Object.assign(keeper.refuse(key), keeper.watch && { cause });
+      }
+    };
+    return Promise.all(open.map(watchOrRefuse)).then((keepers) =>
       [...new Set(keepers)].flatMap((keeper) => (keeper?.isOpen ? [this.keptBy(keeper)] : [])),
     );
   }

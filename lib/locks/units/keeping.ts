@@ -9,7 +9,7 @@ import type { LockScope } from './lock-scope.js';
 /** Passes the lock and the completion marker of one call to its keepers, when its work has ended. */
 export class Keeping {
   readonly #around: readonly KeptKeys[];
-  readonly #writesBefore: number;
+  readonly #isUnused: readonly (() => boolean)[];
   /** The keepers whose outcome decides about the marker. */
   readonly #deciders: Keeper[] = [];
   /** The locks that are left to keepers which would not notice their loss. */
@@ -23,8 +23,7 @@ export class Keeping {
     around: readonly KeptKeys[],
   ) {
     this.#around = around.filter(({ keeper }) => keeper.isOpen);
-    this.#writesBefore = this.#writes;
-    if (around.length > 0) scope.startedInKeeper();
+    this.#isUnused = this.#around.map(({ keeper }) => keeper.watchUse());
   }
 
   /**
@@ -45,8 +44,12 @@ export class Keeping {
   /** Returns false if no keeper decides about the marker, so that the call must save it itself. */
   passMarker(completion: Completion | undefined): boolean {
     if (this.#deciders.length === 0) return false;
-    const marker = new PendingMarker(this.scope.lock, this.settings, completion, this.#deciders);
+    const { lock, hasCommitted } = this.scope;
+    const marker = new PendingMarker(lock, this.settings, completion, this.#deciders);
     for (const keeper of this.#deciders) if (keeper.isOpen) this.keepers.keptBy(keeper).addMarker(marker);
+    const [decider] = this.#deciders;
+    const reportRepeat = (): unknown => marker.isUndone && this.keepers.context.warnings.repeatsSavedWork(lock);
+    if (hasCommitted && decider !== this.settings.keptBy) decider!.onEnd(reportRepeat);
     return true;
   }
 
@@ -57,25 +60,16 @@ export class Keeping {
 
   #passToKeepersAround(locks: readonly HeldLock[]): void {
     const { scope, settings } = this;
-    const { claim } = scope;
+    const hasOnlyCommitted = scope.hasCommitted && this.#isUnused.every((isUnused) => isUnused());
+    if (settings.mode === 'shared' || (scope.hasCommittedClaim && hasOnlyCommitted)) return;
     // A claim makes the next holder wait for the end of its keeper. But nothing takes a completion marker back.
-    if (settings.mode === 'shared' || claim === 'own' || (claim && settings.once === undefined)) return;
-    const around = claim?.keeper?.isOpen ? [this.keepers.keptBy(claim.keeper)] : this.#around;
+    const claimed = scope.claimedIn?.isOpen && settings.once !== undefined ? scope.claimedIn : undefined;
+    const around = claimed ? [this.keepers.keptBy(claimed), ...this.#around] : this.#around;
     for (const kept of around) for (const lock of locks) kept.keep(lock, scope.group);
     if (around.some(({ keeper }) => keeper.isOpen)) this.#unconfirmed = locks;
-    const decider = claim ? around.find(({ keeper }) => keeper === claim.keeper)?.keeper : this.#findSaver();
-    if (decider) this.#deciders.push(decider);
-  }
-
-  /** Returns the keeper that will save or undo work without a claim. */
-  #findSaver(): Keeper | undefined {
-    const innermost = this.#around[0]?.keeper;
-    const isSavedElsewhere = !this.scope.isUnsaved && this.#writes === this.#writesBefore;
+    const innermost = around[0]?.keeper;
+    const isSavedElsewhere = !claimed && (scope.hasCommittedClaim || hasOnlyCommitted);
     // Work that its caller doesn't await can end after the success of the keeper.
-    return isSavedElsewhere || innermost?.hasSucceeded ? undefined : innermost;
-  }
-
-  get #writes(): number {
-    return this.#around.reduce((sum, { keeper }) => sum + keeper.writes, 0);
+    if (innermost && !innermost.hasSucceeded && !isSavedElsewhere) this.#deciders.push(innermost);
   }
 }

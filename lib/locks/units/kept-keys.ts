@@ -138,20 +138,25 @@ export class KeptKeys {
   async #end(): Promise<void> {
     const { releasing } = this.context;
     const keys = this.keeper.awaitsRelease ? [] : [...this.#locks.keys()];
-    const released = this.#saveAndRelease(this.#markers.filter(({ isDue }) => isDue));
+    const { promise: repeated, resolve: onRepeat } = Promise.withResolvers<void>();
+    const saved = this.#saveAndRelease(onRepeat);
+    // The caller of a commit doesn't wait for an outage. Its markers follow in the background, under their keys.
+    const released = this.keeper.awaitsRelease ? saved : Promise.race([saved, repeated]);
     for (const key of keys) releasing.set(key, released);
     await released;
     for (const key of keys) if (releasing.get(key) === released) releasing.delete(key);
   }
 
-  async #saveAndRelease(markers: readonly PendingMarker[]): Promise<void> {
+  async #saveAndRelease(onRepeat: () => void): Promise<void> {
+    const markers = this.#markers.filter(({ isDue }) => isDue);
     const only = markers.length === 1 ? markers[0] : undefined;
-    if (only?.completion && only.lock.endsWithNextRelease) await this.#release(only.lock, only.completion);
-    else await Promise.all(markers.map((marker) => this.#save(marker)));
+    if (only?.completion && only.lock.endsWithNextRelease)
+      await this.#release(only.lock, { ...only.completion, onRepeat });
+    else await Promise.all(markers.map((marker) => this.#save(marker, onRepeat)));
     await Promise.all([...this.#releases.keys()].map((lock) => this.#release(lock)));
   }
 
-  async #save({ lock, settings }: PendingMarker): Promise<void> {
+  async #save({ lock, settings }: PendingMarker, onRepeat: () => void): Promise<void> {
     const { completedWork, warnings } = this.context;
     const holder = this.#locks.get(lock.key) ?? lock;
     const { keys, key, ttlMs, mode } = lock;
@@ -167,7 +172,7 @@ export class KeptKeys {
       },
     };
     try {
-      if (!(await completedWork.add(stored, settings.once!, settings))) holder.abort('taken');
+      if (!(await completedWork.add(stored, settings.once!, settings, onRepeat))) holder.abort('taken');
       if (holder.loss) throw holder.loss;
     } catch (error) {
       warnings.notMarked(lock, error);

@@ -4,19 +4,14 @@ import type { Lock } from '../lock.js';
 import type { TaskGroup } from '../shutdown/task-group.js';
 import type { Keeper } from './keeper.js';
 import type { Runner } from './runners.js';
+import type { SnapshotCheck } from './snapshot-check.js';
 import { currentUnits, type Unit, type Units } from './unit.js';
-
-/**
- * Where work has last guarded its writes with its fencing token. `own` is a keeper that ends before the work does. Any
- * other one is known only for work with `once`.
- */
-export type Claim = 'own' | { readonly keeper?: Keeper | undefined };
 
 /** Work under a lock, as the code that it calls or starts sees it. */
 export class LockScope {
   #isDecorated = false;
-  #claim: Claim | undefined = undefined;
-  #saving: 'unwatched' | 'with its keepers' | 'by itself' = 'unwatched';
+  #claimedIn: Keeper | undefined = undefined;
+  #committed: 'nothing' | 'other work' | 'a claim' = 'nothing';
   #acquired: readonly Lock[] | undefined = undefined;
 
   /**
@@ -30,6 +25,7 @@ export class LockScope {
     readonly manager: { readonly shutdown: { readonly hasStarted: boolean } },
     readonly group: TaskGroup,
     readonly runner: Runner | undefined,
+    readonly snapshotCheck?: SnapshotCheck,
   ) {}
 
   /** True for a `@WithLock` method, and not for a callback of `withLock`. */
@@ -37,13 +33,19 @@ export class LockScope {
     return this.#isDecorated;
   }
 
-  get claim(): Claim | undefined {
-    return this.#claim;
+  /** The keeper in which the work has last guarded its writes with its fencing token. `fencedTransaction` shows only its commit. */
+  get claimedIn(): Keeper | undefined {
+    return this.#claimedIn;
   }
 
-  /** Whether the work is inside of a keeper, and has not saved anything apart from it. */
-  get isUnsaved(): boolean {
-    return this.#saving === 'with its keepers';
+  /** Whether the work has saved something that no keeper around it can undo. */
+  get hasCommitted(): boolean {
+    return this.#committed !== 'nothing' || this.hasCommittedClaim;
+  }
+
+  /** Whether that is so for its guarded writes. */
+  get hasCommittedClaim(): boolean {
+    return this.#claimedIn?.hasSucceeded ?? this.#committed === 'a claim';
   }
 
   /** The re-entered handles that the work has got from `acquire`, and still has. */
@@ -55,16 +57,14 @@ export class LockScope {
     this.#isDecorated = true;
   }
 
-  claimed(claim: Claim): void {
-    this.#claim = claim;
+  claimed(keeper: Keeper): void {
+    this.#claimedIn = keeper;
+    this.snapshotCheck?.claimed(keeper);
   }
 
-  startedInKeeper(): void {
-    this.#saving = 'with its keepers';
-  }
-
-  savedByItself(): void {
-    this.#saving = 'by itself';
+  /** The work has committed a transaction of its own. */
+  committed(what: 'other work' | 'a claim'): void {
+    if (this.#committed !== 'a claim') this.#committed = what;
   }
 
   received(handle: Lock): void {

@@ -11,6 +11,7 @@ import {
   StaleTokenError,
 } from 'nestjs-fenced-lock';
 import { onTestFinished } from '../../support/on-test-finished.js';
+import { inPlainNode } from '../../support/processes/plain-node.js';
 import { PHRASES } from '../../support/phrases.js';
 import { INSTALL_LIMIT_MS } from '../../../scripts/conda-forge.mjs';
 import { Snippets } from '../docs/snippets.js';
@@ -221,4 +222,26 @@ describe.each(['the driver', 'Mongoose'])('Guarded writes on MongoDB with %s', (
       expect((await counters.findOne({ _id })).total).toBe(0);
     });
   });
+});
+
+describe('A locked method in a transaction of MongoDB', () => {
+  const programs = inPlainNode<typeof import('./mongo-transactions.js')>(
+    new URL('./mongo-transactions.ts', import.meta.url),
+  );
+
+  it.each(['the driver', 'Mongoose', 'fencedTransaction', 'MikroORM'] as const)(
+    'of %s is refused if it uses its snapshot, and otherwise follows its commit',
+    async (library) => {
+      const manifest = (await installLibraries('versions/current')).resolve('./package.json');
+      expect(await programs('tellStories', manifest, replicaSet.url, library)).toEqual({
+        reads: 'refused',
+        writes: 'refused',
+        hasOwnTransaction: 'saved',
+        isKept: [true, true, false],
+        payments: 1,
+        claims: library === 'MikroORM' ? undefined : ['saved', 2, 2],
+      });
+    },
+    INSTALL_LIMIT_MS,
+  );
 });

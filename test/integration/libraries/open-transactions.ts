@@ -24,7 +24,7 @@ type Work = () => Promise<unknown>;
 /** How a program begins a transaction, and how a locked method gets it. */
 interface Setup extends ModuleMetadata {
   /** `work` gets the object for statements. */
-  transaction(work: (tx: any) => Promise<unknown>): Promise<unknown>;
+  transaction(work: (tx: any) => Promise<unknown>, options?: { isolationLevel: string }): Promise<unknown>;
   savepoint(tx: any, work: (tx: any) => Promise<unknown>): Promise<unknown>;
   /** Begins a second transaction inside of the current one. */
   requireNew?(work: (tx: any) => Promise<unknown>): Promise<unknown>;
@@ -39,6 +39,11 @@ class Wallets {
 
   @WithLock('wallet', { once: 'deposit', rememberFor: '1d' })
   async addOnce(work: Work, _tx?: unknown): Promise<void> {
+    await work();
+  }
+
+  @WithLock('wallet', { allowOldSnapshot: true })
+  async addBlindly(work: Work, _tx?: unknown): Promise<void> {
     await work();
   }
 
@@ -59,31 +64,36 @@ let client: Client;
 let server: 'postgres' | 'mysql';
 let setup: Setup;
 let orders = 0;
+/** What the last program has logged. */
+const errors: string[] = [];
 
 const SETUPS = {
   argument: (): Setup => ({
     providers: [{ provide: 'db', useValue: client.root }],
-    transaction: (work) => client.own(work),
+    transaction: (work, options) => client.own(work, options),
     savepoint: (tx, work) => client.nest(tx, work),
+    // The entity manager of MikroORM would find the current transaction.
+    requireNew: (work) => client.own(work, undefined, client.root.fork?.()),
     passesArgument: true,
   }),
 
   /** Nest doesn't know the database. */
   'argument without a provider': (): Setup => ({
-    transaction: (work) => client.own(work),
+    transaction: (work, options) => client.own(work, options),
     savepoint: (tx, work) => client.nest(tx, work),
     passesArgument: true,
   }),
 
   fencedTransaction: (): Setup => ({
-    transaction: (work) => fencedTransaction(client.root, { resource: `order:${++orders}`, token: 1 }, work),
+    transaction: (work, options) =>
+      fencedTransaction(client.root, { resource: `order:${++orders}`, token: 1 }, work, options),
     savepoint: (tx, work) => client.nest(tx, work),
     passesArgument: true,
   }),
 
   'Drizzle on postgres.js': (): Setup => ({
-    providers: [{ provide: 'db', useValue: client.root }],
-    transaction: (work) => client.own(work),
+    providers: [{ provide: 'service', useFactory: () => ({ db: client.root }) }],
+    transaction: (work, options) => client.own(work, options),
     savepoint: (tx, work) => client.nest(tx, work),
     passesArgument: true,
   }),
@@ -124,7 +134,7 @@ const SETUPS = {
     const injectedManager = instruments.observe(source.manager);
     return {
       providers: [{ provide: 'db', useFactory: () => source }],
-      transaction: (work) => runInTransaction(() => work(injectedManager)),
+      transaction: (work, options) => runInTransaction(() => work(injectedManager), options),
       savepoint: (_tx, work) => source.manager.transaction(work),
       requireNew: (work) => runInTransaction(() => work(injectedManager), { propagation: 'REQUIRES_NEW' }),
     };
@@ -135,7 +145,7 @@ const SETUPS = {
     load('sequelize').Sequelize.useCLS(createNamespace());
     return {
       providers: [{ provide: 'db', useFactory: () => root }],
-      transaction: (work) => root.transaction(work),
+      transaction: (work, options) => root.transaction({ ...options }, work),
       savepoint: (transaction, work) => root.transaction({ transaction }, work),
       requireNew: (work) => root.transaction(work),
     };
@@ -145,7 +155,7 @@ const SETUPS = {
     const em = (client.root.em ?? client.root).fork({ useContext: true });
     return {
       providers: [{ provide: 'em', useFactory: () => em }],
-      transaction: (work) => em.transactional(() => work(em)),
+      transaction: (work, options) => em.transactional(() => work(em), { ...options }),
       savepoint: (_tx, work) => em.transactional(() => work(em)),
       requireNew: (work) => em.transactional(() => work(em), { propagation: 'requires_new' }),
     };
@@ -156,13 +166,13 @@ function withClsAdapter(adapter: object): Setup {
   const { ClsPluginTransactional, TransactionHost } = load('@nestjs-cls/transactional');
   const database = { module: DatabaseModule, providers: [{ provide: 'db', useValue: client.root }], exports: ['db'] };
   const plugins = [new ClsPluginTransactional({ imports: [database], adapter })];
-  const run = (propagation: string, work: (tx: any) => Promise<unknown>): Promise<unknown> => {
+  const run = (propagation: string, work: (tx: any) => Promise<unknown>, options = {}): Promise<unknown> => {
     const host = TransactionHost.getInstance();
-    return host.withTransaction(propagation, () => work(host.tx));
+    return host.withTransaction(propagation, options, () => work(host.tx));
   };
   return {
     imports: [load('nestjs-cls').ClsModule.forRoot({ plugins })],
-    transaction: (work) => run('REQUIRED', work),
+    transaction: (work, options) => run('REQUIRED', work, options),
     savepoint: (_tx, work) => run('NESTED', work),
     requireNew: (work) => run('REQUIRES_NEW', work),
   };
@@ -193,8 +203,9 @@ export async function open(manifest: string, library: string, url: string, kind:
     await client.close();
     const postgres = load('postgres');
     const sql = (postgres.default ?? postgres)(url);
-    const root = load('drizzle-orm/postgres-js').drizzle(sql);
-    client = { ...client, root, own: (work) => root.transaction(work), close: () => sql.end() };
+    const primary = load('drizzle-orm/postgres-js').drizzle(sql);
+    const root = load('drizzle-orm/pg-core').withReplicas(primary, [primary]);
+    client = { ...client, root, own: (work, options) => root.transaction(work, options), close: () => sql.end() };
   }
   setup = SETUPS[kind]();
 }
@@ -216,7 +227,11 @@ export async function openDrizzleOnPglite(manifest: string): Promise<void> {
 }
 
 export async function readCounter(): Promise<number> {
-  return rowsOf(await client.query(client.root, 'SELECT total FROM counter'))[0].total;
+  return rowsOf(await client.own((tx) => client.query(tx, 'SELECT total FROM counter')))[0].total;
+}
+
+export function current(): { client: Client; setup: Setup } {
+  return { client, setup };
 }
 
 export async function close(): Promise<void> {
@@ -224,8 +239,9 @@ export async function close(): Promise<void> {
 }
 
 /** Each program gets a new application. Its providers are proxies, as after `nest new`. */
-async function run<T>(program: (wallets: Wallets, locks: LockManager) => Promise<T>): Promise<T> {
+export async function run<T>(program: (wallets: Wallets, locks: LockManager) => Promise<T>): Promise<T> {
   const warnings: string[] = [];
+  errors.length = 0;
   const { imports = [], providers = [] } = setup;
   const root = {
     module: AppModule,
@@ -233,7 +249,11 @@ async function run<T>(program: (wallets: Wallets, locks: LockManager) => Promise
     providers: [...providers, Wallets],
   };
   const app = await NestFactory.createApplicationContext(root, {
-    logger: { log: () => undefined, error: console.error, warn: (message: string) => warnings.push(message) },
+    logger: {
+      log: () => undefined,
+      error: (message: string) => errors.push(message),
+      warn: (message: string) => warnings.push(message),
+    },
     instrument: { instanceDecorator: instruments.observe },
   });
   await client.own(async (tx) => {
@@ -248,13 +268,13 @@ async function run<T>(program: (wallets: Wallets, locks: LockManager) => Promise
 
 const idle: Work = async () => undefined;
 const rollBack: Work = () => Promise.reject(new Error('Roll back.'));
-const given = (tx: unknown): unknown => setup.passesArgument && tx;
+export const given = (tx: unknown): unknown => setup.passesArgument && tx;
 
 function ignoreRollback(error: Error): void {
   if (error.message !== 'Roll back.') throw error;
 }
 
-async function increment(tx: unknown): Promise<void> {
+export async function increment(tx: unknown): Promise<void> {
   const [{ total }] = rowsOf(await client.query(tx, 'SELECT total FROM counter'));
   await client.query(tx, `UPDATE counter SET total = ${total + 1}`);
 }
@@ -391,19 +411,41 @@ export function deliverBeforeFailedSavepoint(): Promise<void> {
 /** The method commits its own transaction, and that of its caller is rolled back. */
 export function deliverInNewTransaction(): Promise<void> {
   return run(async (wallets) => {
-    const deposit = () => wallets.addOnce(() => setup.requireNew!(increment));
-    await setup.transaction(() => deposit().then(rollBack)).catch(ignoreRollback);
+    const deposit = (tx: unknown) => wallets.addOnce(() => setup.requireNew!(increment), given(tx));
+    await setup.transaction((tx) => deposit(tx).then(rollBack)).catch(ignoreRollback);
     await setup.transaction(deposit);
   });
 }
 
 /** The method writes in the transaction of its caller, which is rolled back, and commits a further one. */
-export function deliverBesideNewTransaction(): Promise<void> {
+export function deliverBesideNewTransaction(): Promise<string[]> {
   return run(async (wallets) => {
-    const deposit = (tx: unknown) => wallets.addOnce(() => increment(tx).then(() => setup.requireNew!(async () => 0)));
+    const deposit = (tx: unknown) =>
+      wallets.addOnce(() => increment(tx).then(() => setup.requireNew!(async () => 0)), given(tx));
     await setup.transaction((tx) => deposit(tx).then(rollBack)).catch(ignoreRollback);
     await setup.transaction(deposit);
+    return errors;
   });
+}
+
+/** The work is rolled back by a savepoint that the application sends itself. */
+export function deliverInRawSavepoint(): Promise<void> {
+  return run(async (wallets) => {
+    await setup.transaction(async (tx) => {
+      await client.query(tx, 'SAVEPOINT raw');
+      await addOnce(wallets, tx);
+      await client.query(tx, '/* undo */ ROLLBACK TO SAVEPOINT raw');
+    });
+    await setup.transaction((tx) => addOnce(wallets, tx));
+  });
+}
+
+/** Each transaction calls a locked method with a claim twice. If a claim freed the key, they would deadlock. */
+export function claimTwice(count: number): Promise<unknown> {
+  const claim = (wallets: Wallets, tx: any): Promise<void> =>
+    wallets.add(() => claimFence(tx, LockManager.current()).then(() => increment(tx)), given(tx));
+  const checkout = (wallets: Wallets) => setup.transaction((tx) => claim(wallets, tx).then(() => claim(wallets, tx)));
+  return run((wallets) => Promise.all(Array.from({ length: count }, () => checkout(wallets))));
 }
 
 /** As a listener that nobody awaits, the method begins in the transaction, and ends after its commit. */

@@ -60,7 +60,7 @@ describe('The gate for the statements of the work', () => {
   it('asks the server only after a failed or unknown statement whose result has no status', async () => {
     const sent: string[] = [];
     const isOpen = async (): Promise<boolean> => sent.push('probe') > 0;
-    const gate = new StatementGate('mysql', undefined, { statements: [], isOpen });
+    const gate = new StatementGate('mysql', { statements: [], isOpen });
     const send = (sql: string, result?: unknown) => gate.send(sql, () => (sent.push(sql), result)).catch(String);
     await send('SELECT');
     await send('SET', [{ affectedRows: 0, serverStatus: 3 }]);
@@ -76,7 +76,7 @@ describe('The gate for the statements of the work', () => {
     async (diagnostic) => {
       const sent: string[] = [];
       const isOpen = async (): Promise<boolean> => sent.push('probe') > 0;
-      const gate = new StatementGate('mysql', undefined, { statements: [], isOpen });
+      const gate = new StatementGate('mysql', { statements: [], isOpen });
       const withWrite = `${diagnostic}; DELETE FROM t`;
       for (const sql of ['CALL', diagnostic, withWrite]) await gate.send(sql, () => sent.push(sql));
       expect(sent).toEqual(['CALL', diagnostic, 'probe', withWrite]);
@@ -86,7 +86,7 @@ describe('The gate for the statements of the work', () => {
   it('sends no statement while the server is asked, or after it has failed to answer', async () => {
     const [answer, send] = [deferred(), jest.fn()];
     const isOpen = (): Promise<boolean> => answer.promise.then(() => Promise.reject(new Error('No answer.')));
-    const gate = new StatementGate('mysql', undefined, { statements: [], isOpen });
+    const gate = new StatementGate('mysql', { statements: [], isOpen });
     await gate.send('CALL', () => undefined);
     const first = gate.send('UPDATE', send);
     await new Promise((resolve) => setImmediate(resolve));
@@ -99,13 +99,13 @@ describe('The gate for the statements of the work', () => {
   it('lets the probe pass, also if the library sends it in another async context', async () => {
     const outside = AsyncResource.bind((sql: string) => gate.send(sql, () => true));
     const isOpen = async (): Promise<boolean> => Boolean(await outside('SAVEPOINT probe'));
-    const gate: StatementGate = new StatementGate('mysql', undefined, { statements: ['SAVEPOINT probe'], isOpen });
+    const gate: StatementGate = new StatementGate('mysql', { statements: ['SAVEPOINT probe'], isOpen });
     await gate.send('CALL', () => undefined);
     expect(await gate.send('UPDATE', () => 'sent')).toBe('sent');
   });
 
   it('asks the server also before a statement that continues the async context of the last one', async () => {
-    const gate = new StatementGate('mysql', undefined, { statements: [], isOpen: async () => false });
+    const gate = new StatementGate('mysql', { statements: [], isOpen: async () => false });
     let sendNext!: () => Promise<unknown>;
     await gate.send('CALL', () => void (sendNext = AsyncResource.bind(() => gate.send('UPDATE', () => 'sent'))));
     await expect(sendNext()).rejects.toThrow(ONLY_THE_GUARD_MAY_END);

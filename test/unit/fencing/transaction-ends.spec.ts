@@ -1,10 +1,9 @@
 import { describe, expect, it } from '@jest/globals';
 import { EventEmitter } from 'node:events';
 import { setImmediate } from 'node:timers/promises';
-import { endsAtDeadlock } from '../../../lib/fencing/libraries/hidden-rollbacks.js';
-import { watchPromise } from '../../../lib/fencing/libraries/transaction-ends.js';
-import { readTransaction } from '../../../lib/fencing/libraries/transaction-readers.js';
+import { readTransaction } from '../../../lib/fencing/observed-transactions.js';
 import { TransactionWatch } from '../../../lib/fencing/transactions/transaction-watch.js';
+import { readProvided, readStatements, watchPromise } from '../../../lib/fencing/transactions/watching.js';
 import { deferred } from '../../integration/nest/deferred.js';
 import { FakeTransaction } from '../../integration/nest/fake-transaction.js';
 
@@ -13,7 +12,8 @@ import { FakeTransaction } from '../../integration/nest/fake-transaction.js';
 const FAILURE = new Error('The connection is lost.');
 const succeed = async (..._args: unknown[]): Promise<unknown> => undefined;
 const fail = (): Promise<never> => Promise.reject(FAILURE);
-const nativeClient = (status: string): object => ({ native: { getTransactionStatus: () => status } });
+const failWith = (fields: object) => (): Promise<never> =>
+  Promise.reject(Object.assign(new Error('It fails.'), fields));
 
 const watchOf = async (tx: object): Promise<TransactionWatch> => (await readTransaction(tx)!.watch!())!;
 const stateOf = (watch: TransactionWatch): string =>
@@ -54,8 +54,6 @@ describe('A transaction of TypeORM', () => {
     ['rolled back', 'the release of its runner', {}, 'release'],
     ['open', 'a release of the shared runner of SQLite', { release: async () => undefined }, 'release'],
     ['committed', 'a COMMIT on another driver than pg', {}, 'commit'],
-    ['committed', 'a COMMIT on pg-native', { databaseConnection: nativeClient('T') }, 'commit'],
-    ['rolled back', 'an error and a COMMIT on pg-native', { databaseConnection: nativeClient('E') }, 'commit'],
   ])('is %s after %s', async (state, _end, members, method) => {
     expect(await stateAfter(Object.assign(new Runner(), members), (runner) => runner[method]())).toBe(state);
   });
@@ -69,6 +67,29 @@ describe('A transaction of TypeORM', () => {
     const runner = Object.assign(new Runner(), { databaseConnection: { escapeIdentifier: String, connection }, query });
     expect(await stateAfter(runner, () => runner.commit())).toBe('rolled back');
     expect(connection.eventNames()).toEqual([]);
+  });
+
+  it.each([
+    ['rolled back', '25P02'],
+    ['committed', '42601'],
+  ])('is %s if its driver hides that answer, and the server has refused a statement with %s', async (state, code) => {
+    const runner = Object.assign(new Runner(), {
+      query: (sql: string) => (sql === 'COMMIT' ? succeed() : failWith({ code })()),
+    });
+    (await watchOf(runner)).workEnded();
+    expect(await stateAfter(runner, () => runner.commit())).toBe(state);
+  });
+
+  it.each([
+    ['rolled back', '/* retry */ ROLLBACK'],
+    ['rolled back', 'ROLLBACK AND CHAIN'],
+    ['rolled back', 'SELECT 1; abort; BEGIN'],
+    ['rolled back', "PREPARE TRANSACTION 'a'"],
+    ['committed', 'commit and chain'],
+    ['open', "SELECT 'a; ROLLBACK'"],
+    ['open', 'ROLLBACK TO "a"'],
+  ])('is %s after `%s`', async (state, sql) => {
+    expect(await stateAfter(new Runner(), (runner) => runner.query(sql))).toBe(state);
   });
 
   it('is rolled back after a COMMIT that fails, whose error reaches the caller', async () => {
@@ -166,29 +187,7 @@ describe('A transaction of Kysely', () => {
     expect(await stateAfter(createTrx(connection), () => end(connection))).toBe(state);
   });
 
-  it.each([
-    ['rolled back', '25P02'],
-    ['committed', '42601'],
-  ])('is %s after an error, if the server then answers a statement with %s', async (state, code) => {
-    const executeQuery = async ({ sql }: { sql: string }): Promise<void> => {
-      if (sql !== 'commit') throw Object.assign(new Error('It fails.'), { code });
-    };
-    const connection = { executeQuery };
-    const commitAfterError = async (): Promise<void> => {
-      await expect(connection.executeQuery({ sql: 'insert' })).rejects.toThrow('It fails.');
-      await connection.executeQuery({ sql: 'commit' });
-    };
-    expect(await stateAfter(createTrx(connection), commitAfterError)).toBe(state);
-  });
-
-  it('is rolled back if the server answers its COMMIT in that way, as after an error in a stream', async () => {
-    const connection = { executeQuery: async (_query: object) => ({ rows: [{ command: 'ROLLBACK' }] }) };
-    expect(await stateAfter(createTrx(connection), () => connection.executeQuery({ sql: 'commit' }))).toBe(
-      'rolled back',
-    );
-  });
-
-  it('sends no statement of its own without an error', async () => {
+  it('sends no statement of its own if no marker waits', async () => {
     const sent: string[] = [];
     const connection = { executeQuery: async ({ sql }: { sql: string }) => sent.push(sql) };
     await stateAfter(createTrx(connection), () => connection.executeQuery({ sql: 'commit' }));
@@ -214,8 +213,16 @@ describe('A transaction of Knex', () => {
   function createTrx(parentTransaction?: object) {
     let settle!: (outcome?: unknown) => void;
     const executionPromise = new Promise((resolve) => (settle = resolve));
-    const members = { queryBuilder: succeed, isCompleted: () => false, rollback: succeed, client: { query: succeed } };
-    return { ...members, parentTransaction, executionPromise, settle };
+    const client = Object.assign(new EventEmitter(), { query: succeed });
+    return {
+      queryBuilder: succeed,
+      isCompleted: () => false,
+      rollback: succeed,
+      client,
+      parentTransaction,
+      executionPromise,
+      settle,
+    };
   }
 
   it.each<[string, string, (trx: ReturnType<typeof createTrx>) => unknown]>([
@@ -223,23 +230,11 @@ describe('A transaction of Knex', () => {
     ['rolled back', 'its promise rejects', (trx) => trx.settle(fail())],
     ['rolled back', 'its promise resolves after a rollback', (trx) => trx.rollback().then(trx.settle)],
     ['committed', 'it sends a COMMIT', (trx) => trx.client.query({}, 'COMMIT;')],
+    ['rolled back', 'the application sends a ROLLBACK', (trx) => trx.client.emit('query', { sql: 'ROLLBACK' })],
   ])('is %s when %s', async (state, _end, end) => expect(await stateAfter(createTrx(), end)).toBe(state));
 
   it('is open for a savepoint that has ended', () => {
     expect(readTransaction({ ...createTrx(createTrx()), isCompleted: () => true })!.state()).toBe('open');
-  });
-
-  it('outlasts its savepoint, whose repeated rollback undoes no other work', async () => {
-    const trx = createTrx();
-    const watch = await watchOf(trx);
-    const before = watch.workEnded();
-    const savepoint = createTrx(trx);
-    expect(await watchOf(savepoint)).toBe(watch);
-    const inside = watch.workEnded();
-    await savepoint.rollback();
-    const later = watch.workEnded();
-    await savepoint.rollback();
-    expect([before, inside, later].map(({ isUndone }) => isUndone)).toEqual([false, true, false]);
   });
 });
 
@@ -281,13 +276,23 @@ describe('A transaction of Sequelize', () => {
     expect(readTransaction(finished(new Transaction()))!.state()).toBe('unknown');
   });
 
-  it('counts only the statements that can write', async () => {
+  it('counts each statement as a use, because a SELECT can write too', async () => {
     const tx = new Transaction();
-    const watch = await watchOf(tx);
-    for (const sql of ['SELECT 1', 'SAVEPOINT a']) await tx.connection.query(sql);
-    expect(watch.writes).toBe(0);
-    await tx.connection.query('DELETE FROM a');
-    expect(watch.writes).toBe(1);
+    const isUnused = (await watchOf(tx)).watchUse();
+    await tx.connection.query('SAVEPOINT a');
+    expect(isUnused()).toBe(true);
+    await tx.connection.query('SELECT book_seat(1)');
+    expect(isUnused()).toBe(false);
+  });
+
+  it('shows the savepoints of SQL Server', async () => {
+    const connection = { query: succeed, saveTransaction: succeed, rollbackTransaction: succeed };
+    const watch = await watchOf(Object.assign(new Transaction(), { connection }));
+    const before = watch.workEnded();
+    await connection.saveTransaction(succeed, 'a');
+    const inside = watch.workEnded();
+    await connection.rollbackTransaction(succeed, 'a');
+    expect([before.isUndone, inside.isUndone]).toEqual([false, true]);
   });
 });
 
@@ -300,6 +305,7 @@ describe('A transaction of Prisma', () => {
       _engine,
       _createPrismaPromise: (run: (transaction: object) => unknown) => run({ id: 'a' }),
       $queryRawUnsafe,
+      $executeRawUnsafe: succeed,
       [Symbol.for('prisma.client.transaction.scope_context')]: stack && { scopeState: { stack } },
     };
     const send = (action: string): Promise<unknown> =>
@@ -373,11 +379,14 @@ describe('A transaction of Prisma', () => {
 
 describe('A savepoint that a provider begins', () => {
   it('neither ends its transaction nor undoes earlier work, also if it fails to begin', async () => {
-    const outer = new TransactionWatch();
-    const before = outer.workEnded();
-    await watchPromise(async (register) => register({}), outer);
-    await expect(watchPromise(fail, outer)).rejects.toBe(FAILURE);
-    expect([stateOf(outer), before.isUndone]).toEqual(['open', false]);
+    const [tx, begin] = [{}, () => new TransactionWatch()];
+    const run = async (register: (tx: object) => TransactionWatch): Promise<unknown[]> => {
+      const before = register(tx).workEnded();
+      await watchPromise(async (inner) => inner({}), begin, tx);
+      await expect(watchPromise(fail, begin, tx)).rejects.toBe(FAILURE);
+      return [readProvided(tx)!.state(), before.isUndone];
+    };
+    expect(await watchPromise(run, begin)).toEqual(['open', false]);
   });
 });
 
@@ -390,14 +399,17 @@ describe('A failed statement on MySQL', () => {
 
   it.each(errors)('leaves a transaction %s with the code %i, and reaches its caller', async (state, errno) => {
     const error = Object.assign(new Error('It fails.'), { errno });
-    const runner = Object.assign(new FakeTransaction(), { query: (_sql: string) => Promise.reject(error) });
+    const runner = Object.assign(new FakeTransaction(), {
+      dataSource: { options: { type: 'mysql' } },
+      query: (_sql: string) => Promise.reject(error),
+    });
     expect(await stateAfter(runner, () => expect(runner.query('UPDATE')).rejects.toBe(error))).toBe(state);
   });
 
   it.each(errors)('leaves it %s with the code %i in a callback', (state, errno) => {
-    const watch = new TransactionWatch();
+    const watch = new TransactionWatch(() => ({ dialect: 'mysql', run: succeed }));
     const received: unknown[] = [];
-    endsAtDeadlock(watch)(([, callback]) => callback({ errno }), ['UPDATE', (error: unknown) => received.push(error)]);
+    readStatements(watch)(([, callback]) => callback({ errno }), ['UPDATE', (error: unknown) => received.push(error)]);
     expect([stateOf(watch), received]).toEqual([state, [{ errno }]]);
   });
 });

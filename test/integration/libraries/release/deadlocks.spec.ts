@@ -21,7 +21,9 @@ beforeAll(async () => {
   admin = await load('mysql2/promise').createConnection({ uri: server.url, multipleStatements: true });
   await admin.query(`${fencingSchemaSql('mysql')}
     CREATE TABLE counter (total int); INSERT INTO counter VALUES (0);
-    CREATE TABLE seats (id int); INSERT INTO seats VALUES ${SEATS}`);
+    CREATE TABLE seats (id int); INSERT INTO seats VALUES ${SEATS};
+    CREATE PROCEDURE give_up() ROLLBACK;
+    SET GLOBAL transaction_isolation = 'READ-COMMITTED'`);
 }, INSTALL_LIMIT_MS);
 afterAll(async () => {
   await admin?.end();
@@ -51,6 +53,14 @@ describe.each(allIfThorough(['current', 'previous']))(
       await programs('deliverAroundDeadlock', server.url).finally(() => programs('close'));
       const [rows] = await admin.query('SELECT total FROM counter');
       expect(rows[0].total).toBe(11);
+    });
+
+    it.each(cases)('is noticed like a rollback in a procedure, in %s (%s)', async (library, kind) => {
+      const load = await installLibraries(`versions/${version}`);
+      await programs('open', load.resolve('./package.json'), library, server.url, kind);
+      await programs('deliverAfterFailedCommit', 'CALL give_up()').finally(() => programs('close'));
+      const [rows] = await admin.query('SELECT total FROM counter');
+      expect(rows[0].total).toBe(1);
     });
   },
 );

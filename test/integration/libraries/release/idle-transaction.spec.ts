@@ -40,7 +40,7 @@ describe('The timeout for an idle guarded transaction', () => {
     },
   );
 
-  it('stays that of the session, which then also ends the transaction of a living holder', async () => {
+  it('stays a shorter one of the session, which then also ends the transaction of a living holder', async () => {
     const pool = await LIBRARIES['driver']!(load, 'postgres', database.server.url, undefined, {
       idle_in_transaction_session_timeout: 1000,
     });

@@ -41,6 +41,21 @@ function testLibrary(versions: string, library: string, kind: Parameters<typeof 
     expect(await readCounter()).toBe(1);
   });
 
+  it('keeps the key of a method that claims, so that a second call is no deadlock', async () => {
+    await programs('claimTwice', 4);
+    expect(await readCounter()).toBe(8);
+  });
+
+  // The statements of pg-promise can't be seen.
+  if (kind !== '@nestjs-cls/transactional with pg-promise') {
+    it('repeats such work after a rollback that the application sends itself', async () => {
+      await programs('deliverInRawSavepoint');
+      expect(await readCounter()).toBe(1);
+      await programs('deliverAfterFailedCommit', 'ROLLBACK');
+      expect(await readCounter()).toBe(1);
+    });
+  }
+
   // A savepoint of Knex 2 doesn't lead to its transaction, and Prisma 6 has only those of raw statements.
   if (versions !== 'versions/previous' || !['Knex', 'Prisma'].includes(library)) {
     it('saves such work once after the rollback of a savepoint', async () => {
@@ -92,14 +107,20 @@ function testLibrary(versions: string, library: string, kind: Parameters<typeof 
     });
   }
 
-  if (['MikroORM', 'Sequelize with CLS', '@nestjs-cls/transactional', 'typeorm-transactional'].includes(kind)) {
+  // Only a provider shows the commit of a further transaction.
+  if (
+    library !== 'the driver' &&
+    !['fencedTransaction', 'argument without a provider', 'Drizzle on postgres.js'].includes(kind)
+  ) {
     it('saves the marker of a method that commits a new transaction', async () => {
       await programs('deliverInNewTransaction');
       expect(await readCounter()).toBe(1);
     });
 
     it('saves no marker if that method also writes in the transaction that is rolled back', async () => {
-      await programs('deliverBesideNewTransaction');
+      expect(await programs('deliverBesideNewTransaction')).toEqual([
+        expect.stringContaining('`await lock.complete()`'),
+      ]);
       expect(await readCounter()).toBe(1);
     });
   }
@@ -120,7 +141,8 @@ describe.each(allIfThorough(['versions/current', 'versions/previous', 'latest'])
       }
     });
 
-    describe.each(LIBRARIES)('a guarded transaction of %s', (library) =>
+    const onlyGuarded = versions === 'versions/previous' ? ['postgres.js'] : ['postgres.js', 'Prisma 8'];
+    describe.each([...LIBRARIES, ...onlyGuarded])('a guarded transaction of %s', (library) =>
       testLibrary(versions, library, 'fencedTransaction'),
     );
 

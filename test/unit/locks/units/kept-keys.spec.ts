@@ -13,6 +13,7 @@ import {
   type WithLockOptions,
 } from 'nestjs-fenced-lock';
 import { mockFences, withLocks } from 'nestjs-fenced-lock/testing';
+import { readTransaction } from '../../../../lib/fencing/observed-transactions.js';
 import { FakeTransaction } from '../../../integration/nest/fake-transaction.js';
 import { DUE, jobClass, MONTHLY, passUntil, setUpApplications, UTC } from '../../../support/locks/job-application.js';
 import { manualLocks, steal, watch } from '../../../support/locks/manual-locks.js';
@@ -63,11 +64,10 @@ describe('A key that a transaction keeps', () => {
   it('is free for a call that begins while the commit is reported', async () => {
     const { call, tx } = start();
     await call(tx, 'a', once('pay'));
-    const committed = tx.commit();
-    await Promise.resolve();
-    await Promise.resolve();
-    expect(await call(undefined, 'a', {}, () => 1)).toBe(1);
-    await committed;
+    const transaction = (await readTransaction(tx)!.watch!())!;
+    const next = new Promise((resolve) => transaction.onEnd(() => resolve(call(undefined, 'a', {}, () => 1))));
+    await tx.commit();
+    expect(await next).toBe(1);
   });
 
   it('lets the calls of its transaction take turns, also those that have waited before', async () => {

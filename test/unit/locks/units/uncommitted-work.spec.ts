@@ -95,23 +95,46 @@ describe('Work with `once` in a transaction', () => {
 
   it.each([
     ['UPDATE wallets SET balance = 0', false],
-    ['SELECT balance FROM wallets', true],
-  ])('survives a rollback only if it has committed elsewhere, and not written here: %s', async (sql, isDone) => {
-    const { call, locks, tx } = start();
+    ['SELECT withdraw(5)', false],
+    [undefined, true],
+  ])('survives a rollback only if it has committed elsewhere, and sent nothing here: %s', async (sql, isDone) => {
+    const { call, locks, tx, warnings } = start();
     await call([tx], 'a', once('pay'), async () => {
-      await tx.query(sql);
+      if (sql) await tx.query(sql);
       // The hooks of a database library report a commit in this way.
-      findScope()!.savedByItself();
+      findScope()!.committed('other work');
     });
     await tx.rollBack();
     expect(await locks.isDone('a', 'pay')).toBe(isDone);
+    expect(warnings).toEqual(isDone ? [] : [expect.stringContaining('`await lock.complete()`')]);
+  });
+
+  it.each(['commit', 'rollBack'] as const)('logs nothing at a %s, if it has committed nothing else', async (end) => {
+    const { call, tx, warnings } = start();
+    await call([tx], 'a', once('pay'), () => tx.query('UPDATE wallets SET balance = 0'));
+    await tx[end]();
+    expect(warnings).toEqual([]);
+  });
+
+  it('delays the commit for one failed request, and keeps its key until it is marked', async () => {
+    const { call, locks, memory, runtime, store, tx } = start();
+    await call([tx], 'a', once('pay'));
+    store.fail('markDone', 'reject');
+    const commit = watch(tx.commit());
+    await runtime.advance(0);
+    expect(commit.outcome).not.toBe('pending');
+    await runtime.advance(10_000);
+    expect(await memory.inspect('a')).toMatchObject({ locked: true });
+    store.heal();
+    await runtime.advance(2000);
+    expect([await locks.isDone('a', 'pay'), await locks.isLocked('a')]).toEqual([true, false]);
   });
 
   it.each([true, false])('follows a transaction that only its claim shows (commit: %s)', async (commits) => {
     const { call, locks, tx } = start();
     for (const [key, around] of Object.entries({ a: [], b: [tx] })) {
       const claimed = new TransactionWatch();
-      await call(around, key, once('pay'), () => findScope()!.claimed({ keeper: claimed }));
+      await call(around, key, once('pay'), () => findScope()!.claimed(claimed));
       await claimed.end(commits);
       expect(await locks.isDone(key, 'pay')).toBe(commits);
     }
@@ -121,7 +144,7 @@ describe('Work with `once` in a transaction', () => {
     const { call, locks, tx } = start();
     await call([tx], 'a', once('pay'), async () => {
       const claimed = new TransactionWatch();
-      findScope()!.claimed({ keeper: claimed });
+      findScope()!.claimed(claimed);
       await claimed.end(true);
     });
     await tx.rollBack();

@@ -1,0 +1,67 @@
+import { LockOptionsError } from '../../common/errors.js';
+import type { LockSettings } from '../lock.options.js';
+import { findAwaitingKeepers } from './awaiting.js';
+import type { Keeper, Snapshot } from './keeper.js';
+import type { Keepers } from './keepers.js';
+import type { KeptKeys } from './kept-keys.js';
+import type { Units } from './unit.js';
+
+const OLD_SNAPSHOT =
+  'that transaction reads from a snapshot, as under `REPEATABLE READ` and on MongoDB, so it can miss what the last holder has saved. ' +
+  'Take the lock first, and then begin the transaction. Or use `READ COMMITTED`, or call `claimFence` at the start of the method. ' +
+  "If the method doesn't depend on what it reads, give it `allowOldSnapshot: true`. See docs/guarded-transactions.md#old-snapshots.";
+
+/**
+ * Refuses work that uses a keeper whose snapshot can be older than its lock. That happens at the first use, because
+ * nothing shows earlier whether the work will make a claim, or begin a transaction of its own.
+ */
+export class SnapshotCheck {
+  readonly #used = new Set<Snapshot>();
+  #refusal: Error | undefined;
+
+  /**
+   * Must be called in the async context of the call.
+   * @param older the keepers that have begun before the call has its keys
+   */
+  static async create(
+    keepers: Keepers,
+    units: Units,
+    key: string,
+    settings: LockSettings,
+    older: readonly KeptKeys[],
+  ): Promise<SnapshotCheck | undefined> {
+    if (settings.allowOldSnapshot || settings.mode === 'shared') return undefined;
+    // A listener of `emit` only has the async context of its sender's transaction.
+    const awaiting = await findAwaitingKeepers(keepers, units, settings);
+    const snapshots = new Map<Keeper, Snapshot>();
+    for (const { keeper } of older)
+      if (keeper.findSnapshot && awaiting.includes(keeper)) snapshots.set(keeper, await keeper.findSnapshot());
+    return new SnapshotCheck(key, snapshots);
+  }
+
+  private constructor(
+    private readonly key: string,
+    private readonly snapshots: Map<Keeper, Snapshot>,
+  ) {
+    for (const snapshot of snapshots.values()) if (!snapshot.showsUse) this.#used.add(snapshot);
+  }
+
+  /** After a claim, the database reports a snapshot that is too old. */
+  claimed(keeper: Keeper): void {
+    this.snapshots.delete(keeper);
+  }
+
+  /** @throws LockOptionsError if that use must not happen */
+  used(keeper: Keeper): void {
+    const snapshot = this.snapshots.get(keeper);
+    if (!snapshot) return;
+    this.#used.add(snapshot);
+    this.throwIfRefused();
+  }
+
+  /** Also call this after the work, because the work can catch the error, and its library can wrap it. */
+  throwIfRefused(): void {
+    if (!this.#used.values().some(({ hasSnapshot }) => hasSnapshot)) return;
+    throw (this.#refusal ??= new LockOptionsError('call in a transaction for the key', this.key, OLD_SNAPSHOT));
+  }
+}

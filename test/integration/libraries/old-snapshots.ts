@@ -1,0 +1,51 @@
+/** Runs in a process of its own, like the programs that it builds on. */
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { claimFence, fencedTransaction, LockManager } from '../../../lib/index.js';
+import { current, given, increment, run } from './open-transactions.js';
+
+export { close, open, readCounter } from './open-transactions.js';
+
+const METHODS = {
+  increments: (tx: unknown) => increment(tx),
+  'catches its errors': (tx: unknown) => increment(tx).catch(() => undefined),
+  'increments in a savepoint': (tx: unknown) => current().setup.savepoint(tx, increment),
+  claims: (tx: any) => claimFence(tx, LockManager.current()).then(() => increment(tx)),
+  'has its own transaction': () => current().setup.requireNew!(increment),
+  'sends no statement': async () => undefined,
+};
+
+interface Story {
+  readonly method: keyof typeof METHODS;
+  /** Default: that of the session. */
+  readonly level?: 'read committed' | 'repeatable read' | undefined;
+  /** Default true. */
+  readonly hasRival?: boolean;
+  readonly allowsOldSnapshot?: boolean;
+}
+
+/** A transaction reads. Another holder then adds 1, and the transaction calls a locked method. Returns its outcome. */
+export function callAfterRead({ method, level, hasRival = true, allowsOldSnapshot }: Story): Promise<string> {
+  const { client, setup } = current();
+  return run(async (wallets, locks) => {
+    const rival = AsyncLocalStorage.bind(() =>
+      locks.withLock('wallet', (lock) => fencedTransaction(client.root.fork?.() ?? client.root, lock, increment)),
+    );
+    const readAndCall = async (tx: unknown): Promise<void> => {
+      await client.query(tx, 'SELECT total FROM counter');
+      if (hasRival) await rival();
+      await wallets[allowsOldSnapshot ? 'addBlindly' : 'add'](() => METHODS[method](tx), given(tx));
+    };
+    return setup.transaction(readAndCall, level && { isolationLevel: spell(level) }).then(
+      () => 'saved',
+      (error: Error) => (error.message.includes('`allowOldSnapshot: true`') ? 'refused' : 'failed'),
+    );
+  });
+}
+
+function spell(level: string): string {
+  const { client } = current();
+  if (client.serializable === 'SERIALIZABLE') return level.toUpperCase();
+  return client.serializable === 'Serializable'
+    ? level.replace(/(?:^| )(.)/g, (_, first) => first.toUpperCase())
+    : level;
+}

@@ -1,0 +1,164 @@
+import { describe, expect, it, jest } from '@jest/globals';
+import { LockManager, LockOptionsError, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
+import { withLocks } from 'nestjs-fenced-lock/testing';
+import { readTransaction, requireEnd } from '../../../../lib/fencing/observed-transactions.js';
+import { TransactionWatch } from '../../../../lib/fencing/transactions/transaction-watch.js';
+import { findScope } from '../../../../lib/locks/units/lock-scope.js';
+import { HandlerUnit } from '../../../../lib/nest/calls/handler-unit.js';
+import { FakeTransaction } from '../../../integration/nest/fake-transaction.js';
+import { manualLocks } from '../../../support/locks/manual-locks.js';
+
+const REFUSAL = /reads from a snapshot.*Take the lock first.*READ COMMITTED.*`allowOldSnapshot: true`/;
+
+class SnapshotTransaction extends FakeTransaction {
+  readonly sent: string[] = [];
+
+  constructor(private readonly level: unknown = 'repeatable read') {
+    super();
+  }
+
+  override async query(sql: string): Promise<any> {
+    this.sent.push(sql);
+    return [{ transaction_isolation: await this.level }];
+  }
+}
+
+function start(level?: unknown) {
+  const world = manualLocks();
+  const tx = new SnapshotTransaction(level);
+  const read = (): Promise<unknown> => tx.query('SELECT 1').then(() => 'read');
+  function call(
+    options: WithLockDecoratorOptions = {},
+    work: () => unknown = read,
+    locks = world.locks,
+  ): Promise<unknown> {
+    class Orders {
+      @WithLock('number', options)
+      async next(_tx: unknown): Promise<unknown> {
+        return work();
+      }
+    }
+    return withLocks(new Orders(), locks).next(tx);
+  }
+  return { ...world, tx, read, call };
+}
+
+describe('A call in a transaction that reads from a snapshot', () => {
+  it('is refused before its first statement is sent, and leaves no marker', async () => {
+    const { call, locks, tx } = start();
+    await expect(call({ once: 'number', rememberFor: '1d' })).rejects.toThrow(REFUSAL);
+    await tx.commit();
+    expect(tx.sent).toEqual(['SHOW transaction_isolation', 'COMMIT']);
+    expect([await locks.isDone('number', 'number'), await locks.isLocked('number')]).toEqual([false, false]);
+  });
+
+  it.each([
+    ['catches the error', () => undefined],
+    ['wraps the error', (cause: unknown) => Promise.reject(new Error('Failed query', { cause }))],
+  ])('is refused also if it %s', async (_what, onError) => {
+    const { call, read } = start();
+    await expect(call({}, () => Promise.try(read).catch(onError))).rejects.toThrow(LockOptionsError);
+  });
+
+  it('is refused also if its transaction has kept the key of an earlier call', async () => {
+    const { call } = start();
+    await call({ allowOldSnapshot: true });
+    await expect(call()).rejects.toThrow(REFUSAL);
+  });
+
+  it('is refused afterwards if the database has told its level too late', async () => {
+    const { promise: level, resolve } = Promise.withResolvers();
+    const { call, read } = start(level);
+    const readAndAnswer = async (): Promise<void> => {
+      const reading = read();
+      resolve('repeatable read');
+      await reading;
+      await new Promise(setImmediate);
+    };
+    await expect(call({}, readAndAnswer)).rejects.toThrow(REFUSAL);
+  });
+
+  it('is refused before its work if nothing shows the statements', async () => {
+    const { locks } = start();
+    const [watch, work] = [new TransactionWatch(undefined, 'RepeatableRead'), jest.fn()];
+    locks.context.keepers.searchWith(() => [{ state: () => 'open', watch: () => watch }]);
+    await expect(locks.withLock('number', work)).rejects.toThrow(REFUSAL);
+    expect(work).not.toHaveBeenCalled();
+  });
+
+  it.each<WithLockDecoratorOptions>([{ allowOldSnapshot: true }, { slots: 2 }, { mode: 'shared' }])(
+    'runs with %j, and asks nothing',
+    async (options) => {
+      const { call, tx } = start();
+      expect([await call(options), tx.sent]).toEqual(['read', ['SELECT 1']]);
+    },
+  );
+
+  it('runs if the defaults allow it', async () => {
+    const { call, read, store, runtime } = start();
+    expect(await call({}, read, new LockManager(store, { defaults: { allowOldSnapshot: true } }, runtime))).toBe(
+      'read',
+    );
+  });
+
+  it('runs after a claim in that transaction', async () => {
+    const { call, read, tx } = start();
+    const claimAndRead = async (): Promise<unknown> => {
+      findScope()!.claimed((await readTransaction(tx)!.watch!())!);
+      return read();
+    };
+    expect(await call({}, claimAndRead)).toBe('read');
+  });
+
+  it('runs if it re-enters a lock from before the transaction', async () => {
+    const { call, locks } = start();
+    expect(await locks.withLock('number', () => call({ reentrant: true }))).toBe('read');
+  });
+
+  it('leaves the statements of its caller alone', async () => {
+    const { call, read } = start();
+    const started = Promise.withResolvers<void>();
+    const ofCaller = started.promise.then(read);
+    expect(await call({}, () => Promise.try(started.resolve).then(() => ofCaller))).toBe('read');
+  });
+
+  describe('that only the async context shows', () => {
+    function startInContext() {
+      const world = start();
+      world.locks.context.keepers.searchWith(() => [readTransaction(world.tx)!]);
+      return world;
+    }
+
+    it('runs under a lock from `acquire`', async () => {
+      const { locks, read } = startInContext();
+      await using _ = await locks.acquire('number');
+      expect(await read()).toBe('read');
+    });
+
+    it.each([true, false])('runs in a listener only if its sender does not await it: %s', async (isDetached) => {
+      const { locks, read } = startInContext();
+      const call = new HandlerUnit([], { isDetached }).run(() => locks.withLock('number', read));
+      expect(await call.catch(() => 'refused')).toBe(isDetached ? 'read' : 'refused');
+    });
+  });
+});
+
+it.each(['read committed', 'serializable'])(
+  'A transaction under %s is asked once, and refuses nothing',
+  async (level) => {
+    const { call, tx } = start(level);
+    expect([await call(), await call()]).toEqual(['read', 'read']);
+    expect(tx.sent).toEqual(['SHOW transaction_isolation', 'SELECT 1', 'SELECT 1']);
+  },
+);
+
+it.each([
+  ['is missing', undefined],
+  ['throws', () => JSON.parse('A private member has changed.')],
+])('A call in a transaction is refused before its work if the watch %s', async (_what, watch) => {
+  const { locks } = manualLocks();
+  const work = jest.fn();
+  locks.context.keepers.searchWith(() => [requireEnd({ state: () => 'open', watch })]);
+  await expect(locks.withLock('number', work)).rejects.toThrow("doesn't show the end of that transaction");
+  expect([work.mock.calls, await locks.isLocked('number')]).toEqual([[], false]);
+});
