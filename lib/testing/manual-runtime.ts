@@ -33,10 +33,10 @@ export class ManualRuntime implements Runtime {
   #wall: number;
 
   /**
-   * @param startAt the first time of the wall clock, in ms if it is a number. Default: the start of 2030 in UTC
+   * @param startAt the first time of the wall clock, in ms if it is a number. Default: the present time
    * @param seed the same seed returns the same random numbers
    */
-  constructor(startAt: Date | number = Date.UTC(2030, 0), seed = 1) {
+  constructor(startAt: Date | number = Date.now(), seed = 1) {
     this.#wall = Number(startAt);
     // Ids must differ between runtimes with the same seed, because a test can simulate two machines with two runtimes.
     const name = `manual-${++runtimes}`;

@@ -14,7 +14,7 @@ async function startReports() {
   const { ReportsService } = await snippets.claim('class ReportsService').load<any>();
   const log = jest.spyOn(console, 'log').mockReturnValue();
   const app = await Test.createTestingModule({
-    imports: [ScheduleModule.forRoot(), LockingTestingModule.forRoot({ clock: new ManualRuntime() })],
+    imports: [ScheduleModule.forRoot(), LockingTestingModule.forRoot({ clock: new ManualRuntime(Date.UTC(2030, 0)) })],
     providers: [ReportsService],
   }).compile();
   onTestFinished(() => Promise.all([app.close(), snippets.remove()]).then(() => log.mockRestore()));
@@ -87,7 +87,7 @@ it('The page on tenants shows a locked loop that fails for one tenant, and compl
 });
 
 it('The page on tenants shows how to retry a month that has used all its attempts', async () => {
-  const clock = new ManualRuntime();
+  const clock = new ManualRuntime(Date.UTC(2030, 0));
   await clock.advance(86_400_000);
   const { app, log } = await startExample('StatementsService', 'docs/tenant-jobs.md', { clock });
   const errors = jest.spyOn(Logger, 'error').mockReturnValue();

@@ -6,7 +6,7 @@ import { ManualRuntime } from '../../../lib/testing/manual-runtime.js';
 
 /** Creates a lock manager with a manual clock and a store that a test can let fail. `memory` is the store without faults, to act as another instance. */
 export function manualLocks(wrap: (memory: MemoryStore) => LockStore = (memory) => memory) {
-  const runtime = new ManualRuntime();
+  const runtime = new ManualRuntime(Date.UTC(2030, 0));
   const memory = new MemoryStore(runtime);
   const store = new FaultyStore(wrap(memory));
   const warnings: string[] = [];

@@ -2,6 +2,13 @@ import { describe, expect, it } from '@jest/globals';
 import { ManualRuntime } from '../../../lib/testing/manual-runtime.js';
 
 describe('ManualRuntime', () => {
+  it('starts at the present time, so that a database accepts real fencing tokens after its own', () => {
+    const before = Date.now();
+    const start = new ManualRuntime().clock.wall();
+    expect(start).toBeGreaterThanOrEqual(before);
+    expect(start).toBeLessThanOrEqual(Date.now());
+  });
+
   it('runs timers in the order of their times, and timers of the same time in the order of their start', async () => {
     const runtime = new ManualRuntime();
     const fired: [string, number][] = [];

@@ -21,7 +21,7 @@ export class Model {
   readonly violations = new Set<string>();
   /** What has happened, to show that the scenarios reach it. */
   readonly outcomes = new Set<string>();
-  readonly runtime = new ManualRuntime();
+  readonly runtime = new ManualRuntime(Date.UTC(2030, 0));
   readonly memory = new RevocableStore(this.runtime);
   readonly instances = Array.from({ length: INSTANCES + 1 }, () => {
     const store = new FaultyStore(this.memory);

@@ -197,7 +197,7 @@ export class FailoverSetup {
 
   constructor(
     options: FailoverOptions = {},
-    readonly runtime = new ManualRuntime(),
+    readonly runtime = new ManualRuntime(Date.UTC(2030, 0)),
     readonly redis = new PrimaryStandIn(runtime),
     readonly postgres = new FallbackStandIn(runtime),
   ) {

@@ -104,7 +104,7 @@ export class ScriptedClient extends EventEmitter {
  * runs no SQL: by default, it grants and confirms everything. A statement that it doesn't know fails the test.
  */
 export class ScriptedServer {
-  readonly runtime = new ManualRuntime();
+  readonly runtime = new ManualRuntime(Date.UTC(2030, 0));
   readonly connections: ScriptedClient[] = [];
   readonly log: string[] = [];
   isDown = false;
