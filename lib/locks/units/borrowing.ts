@@ -78,8 +78,9 @@ export class Borrowing {
       const [first, ...others] = keys.filter((key) => !this.#lockOf(key));
       if (first === undefined) return this.#borrow(this.#lend(keys), keys, settings, source, waitEndsAt);
       const isWhole = others.length + 1 === keys.length;
-      // Only an exclusive lock can have several keys, and the borrowed lock has the marker.
-      const further: LockSettings = { ...request, mode: 'exclusive', once: undefined };
+      // Later calls can borrow a further key too, so it is as strong as the kept ones. The borrowed lock has the marker.
+      const mode = keys.some((key) => this.#lockOf(key)?.mode === 'shared') ? request.mode : 'exclusive';
+      const further: LockSettings = { ...request, mode, once: undefined };
       const lock = await this.#acquireUnlessKept([first, ...others], isWhole ? request : further, source);
       if (lock && isWhole) return lock;
       if (lock) await this.#keepFurther(lock, source.group);
@@ -160,7 +161,7 @@ export class Borrowing {
       await turns.take(turn, keys, { ...settings, signal }, { maxWaitMs });
       // A unit that only lends belongs to the call that has set the `minHold`.
       if (kept !== this.lent) await this.#awaitMinHold(keys, lenders, waitEndsAt, signal);
-      const token = await this.keepers.tokens.combine(keys, lenders);
+      const token = parallelOption(settings) ? lenders[0]!.token : await this.keepers.tokens.combine(keys, lenders);
       this.#lenders = lenders;
       return borrowLock(keys, settings, lenders, token, this.keepers.context.borrowing, giveBack);
     };
