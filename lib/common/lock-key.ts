@@ -43,7 +43,16 @@ export function toKeys(keys: string | readonly string[]): readonly [string, ...s
  * itself, so a lock without `slots` counts as one holder.
  */
 export function slotKeys(key: string, slots: number): readonly string[] {
-  return Array.from({ length: slots }, (_, index) => (index === 0 ? key : `${key}#slot-${index + 1}`));
+  return Array.from({ length: slots }, (_, index) => slotKey(key, index));
+}
+
+/** Returns the keys of one slot: one for each spelling of its semaphore. */
+export function keysOfSlot(spellings: readonly [string, ...string[]], index: number): readonly [string, ...string[]] {
+  return spellings.map((key) => slotKey(key, index)) as [string, ...string[]];
+}
+
+function slotKey(key: string, index: number): string {
+  return index === 0 ? key : `${key}#slot-${index + 1}`;
 }
 
 /** The options with which a key has parallel holders. */
@@ -66,8 +75,8 @@ export function refuseSeveralKeys(keys: readonly unknown[], { slots, mode }: Par
 }
 
 /** Returns the key of the semaphore that this slot belongs to. */
-export function semaphoreOf(slotKey: string): string {
-  return slotKey.replace(/#slot-\d+$/, '');
+export function semaphoreOf(key: string): string {
+  return key.replace(/#slot-\d+$/, '');
 }
 
 /** All halves of surrogate pairs have the same bytes in UTF-8, and would be the same lock. */

@@ -1,9 +1,12 @@
 import { LockOptionsError } from '../common/errors.js';
 import { isValidUnicode, toKeys, withLowerCaseIds } from '../common/lock-key.js';
 import { invalidNumber } from '../common/options.js';
+import type { StoreWith } from '../stores/capabilities.js';
 import type { KeyQuery } from '../stores/lock-store.js';
+import { hasTwoSpellings } from '../stores/support/owner.js';
 import type { LockCallContext } from './lock-call-context.js';
 import { withoutLoneExactMark } from './completed-work.js';
+import { areSpellingsOfOneKey, startOfAllSpellings } from './key-spellings.js';
 import { toLockInfo, type LockInfo, type LockPage, type LockQuery } from './lock-info.js';
 
 const KNOWN = ['prefix', 'limit', 'cursor'];
@@ -27,9 +30,22 @@ export async function releaseByForce(
   }
   const holder = owner ?? (await store.inspect?.(checkedKey))?.owner;
   if (holder !== undefined) await context.forcedReleases.record(holder, requestedBy);
-  const isReleased = await store.forceRelease(checkedKey, owner);
-  if (isReleased) context.warnings.releasedByForce(key, holder, requestedBy);
-  return isReleased;
+  if (!(await store.forceRelease(checkedKey, owner))) return false;
+  context.warnings.releasedByForce(key, holder, requestedBy);
+  // If the store can't list its keys, the other one is free when its holder notices the loss, or after its ttl.
+  if (holder && hasTwoSpellings(holder)) await releaseOtherSpelling(store, checkedKey, holder).catch(() => undefined);
+  return true;
+}
+
+/** Only its template knows how a key is encoded, so this searches the locks of the store. */
+async function releaseOtherSpelling(store: StoreWith<'forceRelease'>, key: string, owner: string): Promise<void> {
+  const query = { prefix: startOfAllSpellings(key), limit: HIGHEST_LIMIT };
+  let page = await store.list?.(query);
+  while (page) {
+    const other = page.keys.find((each) => each.owner === owner && areSpellingsOfOneKey(key, each.key));
+    if (other) return void (await store.forceRelease(other.key, owner));
+    page = page.cursor === undefined ? undefined : await store.list?.({ ...query, cursor: page.cursor });
+  }
 }
 
 export async function inspectLock({ capabilities }: LockCallContext, key: string): Promise<LockInfo> {

@@ -7,6 +7,7 @@ import { type Runtime } from '../common/runtime.js';
 import type { Capabilities } from '../stores/capabilities.js';
 import type { LockState } from '../stores/lock-store.js';
 import type { Mark } from '../stores/support/marked-grant.js';
+import { keysOfWork } from './key-spellings.js';
 import type { LockSettings } from './lock.options.js';
 import type { StoredLock } from './holding/store-client.js';
 
@@ -20,7 +21,7 @@ const ESCAPE = /%[\dA-F]{2}/;
 type Keys = StoredLock['keys'];
 /** Whether the first key has a mark, by its name. `isDone` asks the store only for the others, and adds them. */
 export type KnownMarks = Map<string, boolean>;
-type MarkSettings = Pick<LockSettings, 'ttlMs' | 'usesFirstKeyOnly' | 'former'> & {
+type MarkSettings = Pick<LockSettings, 'ttlMs' | 'usesFirstKeyOnly' | 'former' | 'spellings'> & {
   readonly known?: KnownMarks | undefined;
 };
 
@@ -55,7 +56,8 @@ export class CompletedWork {
   async isDone(keys: Keys, work: string, settings: MarkSettings): Promise<boolean> {
     this.capabilities.require('marks');
     try {
-      return await withTimeout(this.#findInBothSpellings(keys, work, settings), settings.ttlMs, this.runtime.timers);
+      const finding = this.#findInBothSpellings(keysOfWork(keys, settings), work, settings);
+      return await withTimeout(finding, settings.ttlMs, this.runtime.timers);
     } catch (error) {
       throw toUnavailableError(keys[0], error);
     }
@@ -143,7 +145,8 @@ export class CompletedWork {
   }
 
   async #writeMarks(lock: StoredLock, work: string, settings: LockSettings): Promise<boolean> {
-    const { keys, owner, owners } = lock;
+    const { owner, owners } = lock;
+    const keys = keysOfWork(lock.keys, settings);
     const store = this.capabilities.require('marks');
     const write = (marks: readonly Mark[]): Promise<boolean> =>
       allTrue(
@@ -192,7 +195,8 @@ function planMarks(keys: Keys, work: string, settings: LockSettings): MarkPlan {
  * Returns the marks for a release that writes them all.
  * @param known what `isDone` has read since the grant
  */
-export function marksToWrite(keys: Keys, settings: LockSettings, known: KnownMarks): Mark[] {
+export function marksToWrite(lockedKeys: Keys, settings: LockSettings, known: KnownMarks): Mark[] {
+  const keys = keysOfWork(lockedKeys, settings);
   const work = settings.once!;
   const { spelling, own, plain } = planMarks(keys, work, settings);
   return [...spelling, ...own, ...(keys.length > 1 && known.get(work) ? [] : plain)];
@@ -200,7 +204,7 @@ export function marksToWrite(keys: Keys, settings: LockSettings, known: KnownMar
 
 /** Returns the marks with which `isDone` needs no request, both for new work and for a repeat. */
 export function marksToRead(keys: Keys, settings: LockSettings): string[] {
-  const { spelling, own, plain } = planMarks(keys, settings.once!, settings);
+  const { spelling, own, plain } = planMarks(keysOfWork(keys, settings), settings.once!, settings);
   return [...spelling, ...own, ...plain].map(({ name }) => name);
 }
 

@@ -49,8 +49,9 @@ export class OnceCall {
     // A keeper may lend some of the keys, so that no attempt asks for the first one.
     const isCombined = store.combinesMarks === true && !source.borrowing && !source.isTransferred;
     let names = isCombined ? [...marksToRead(keys, settings), ...(settings.marksToPrefetch ?? [])] : [];
-    // Behind other calls of this process, the first attempt can be far away.
-    if (!isCombined || waiters.nextCall(keys[0])) await this.#refuseDone().catch(this.#throwUnlessWaiting);
+    // Behind other calls of this process, or the holder of a plain key, the first look at the marks can be far away.
+    const mayLookLate = settings.spellings ? settings.waitMs > 0 : waiters.nextCall(keys[0]) !== undefined;
+    if (!isCombined || mayLookLate) await this.#refuseDone().catch(this.#throwUnlessWaiting);
     for (let round = 0, failures = 0; ; round++) {
       const markQuery = names.length > 0 ? new MarkQuery(keys[0], names) : undefined;
       const lock = await this.#acquireKeys(round === 0 ? settings.waitMs : source.waitMs(), markQuery);
@@ -126,12 +127,13 @@ export class OnceCall {
 
   /** Returns the name or the alias under which the work is done. */
   async #findDoneName(known: KnownMarks): Promise<string | undefined> {
-    const { once, aliases = [], ttlMs, former, usesFirstKeyOnly = false } = this.settings;
+    const { once, aliases = [], ttlMs, former, spellings, usesFirstKeyOnly = false } = this.settings;
     const names = [once!, ...aliases];
     const isDone = (name: string): Promise<boolean> =>
       this.context.completedWork.isDone(this.keys, name, {
         ttlMs,
         former,
+        spellings,
         known,
         usesFirstKeyOnly: usesFirstKeyOnly || name !== once,
       });

@@ -68,7 +68,7 @@ export class KeyCollector {
     this.#slowKey.releaseNoticed();
   }
 
-  /** @param call missing for an attempt that joins no queue. Only for a single key. */
+  /** @param call missing for an attempt that joins no queue. */
   attempt(call?: WaitingCall): Promise<HeldLock | FailedAttempt> {
     if (this.keys.length === 1) {
       const attempt = this.acquirer.attempt(this.keys, this.settings, call);
@@ -106,6 +106,8 @@ export class KeyCollector {
   }
 
   #mayReserve(key: string, busyKey: string): boolean {
+    // A reader can join other readers ahead of its queue, and then asks for all its keys again.
+    if (this.settings.mode === 'shared') return false;
     // The busy key may be held for long. If every call reserved its free keys for that time, nobody else would get them.
     // So a call gives its keys back once. If it then gets the busy key, a reservation pays off.
     if (!this.#released.has(this.keys[0])) return false;
@@ -137,7 +139,7 @@ export class KeyCollector {
   #release(grants: readonly KeyGrant[]): void {
     if (grants.length === 0) return;
     for (const { key } of grants) this.#released.add(key);
-    const released = this.acquirer.release(grants).then(() => {
+    const released = this.acquirer.release(grants, this.settings).then(() => {
       for (const { key } of grants) this.onRelease(key);
     });
     this.#releases = this.#releases?.then(() => released) ?? released;

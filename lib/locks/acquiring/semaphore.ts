@@ -1,7 +1,7 @@
 import { BoundedMap } from '../../common/bounded-map.js';
 import { LockOptionsError } from '../../common/errors.js';
 import { isTooLong, slotKeys } from '../../common/lock-key.js';
-import type { FailedAttempt } from './acquirer.js';
+import type { FailedAttempt, Keys } from './acquirer.js';
 import type { HeldLock } from '../holding/held-lock.js';
 import type { LockSettings } from '../lock.options.js';
 import { SlotFinder, type SlotContext } from './slot-finder.js';
@@ -28,10 +28,13 @@ export class Semaphores {
     this.#surveyor = new SlotSurveyor(context.store, context.runtime);
   }
 
-  /** Takes a free slot, if there is one. */
-  async search(key: string, settings: LockSettings, isNeeded = (): boolean => true): Promise<HeldLock | FailedAttempt> {
-    const name = `${settings.slots} ${key}`;
-    const finder = this.#finders.getOrInsertComputed(name, () => this.#createFinder(name, key, settings.slots!));
+  /**
+   * Takes a free slot, if there is one.
+   * @param keys the key of the semaphore, in each of its spellings
+   */
+  async search(keys: Keys, settings: LockSettings, isNeeded = (): boolean => true): Promise<HeldLock | FailedAttempt> {
+    const name = `${settings.slots} ${nameOf(keys)}`;
+    const finder = this.#finders.getOrInsertComputed(name, () => this.#createFinder(name, keys, settings.slots!));
     finder.searches++;
     try {
       return await finder.search(settings, isNeeded);
@@ -40,21 +43,27 @@ export class Semaphores {
     }
   }
 
-  #createFinder(name: string, key: string, slots: number): SlotFinder {
+  #createFinder(name: string, keys: Keys, slots: number): SlotFinder {
     const order = this.#orders.get(name) ?? new SlotOrder(slots, this.context.runtime.random);
     this.#orders.set(name, order);
-    return new SlotFinder(key, slots, this.context, this.#surveyor, order);
+    return new SlotFinder(keys, slots, this.context, this.#surveyor, order);
   }
 
-  wait(key: string, caller: SlotCaller): Wait {
+  wait(keys: Keys, caller: SlotCaller): Wait {
+    const name = nameOf(keys);
     const createQueue = (): SlotQueue =>
-      new SlotQueue(key, {
+      new SlotQueue(keys, {
         ...this.context,
-        search: (settings, isNeeded) => this.search(key, settings, isNeeded),
-        onEmpty: () => this.#queues.delete(key),
+        search: (settings, isNeeded) => this.search(keys, settings, isNeeded),
+        onEmpty: () => this.#queues.delete(name),
       });
-    return this.#queues.getOrInsertComputed(key, createQueue).join(caller);
+    return this.#queues.getOrInsertComputed(name, createQueue).join(caller);
   }
+}
+
+/** No key has half of a surrogate pair, so different keys never have the same name. */
+function nameOf(keys: Keys): string {
+  return keys.length === 1 ? keys[0] : keys.join('\ud800');
 }
 
 /** @throws LockOptionsError for a key that is too long with the number of a slot. */

@@ -1,8 +1,8 @@
 import { LockBusyError } from '../../common/errors.js';
-import { slotKeys } from '../../common/lock-key.js';
+import { keysOfSlot, slotKeys } from '../../common/lock-key.js';
 import type { Runtime } from '../../common/runtime.js';
 import type { LockStore } from '../../stores/lock-store.js';
-import { isFailedAttempt, type Acquirer, type FailedAttempt } from './acquirer.js';
+import { isFailedAttempt, type Acquirer, type FailedAttempt, type Keys } from './acquirer.js';
 import type { HeldLock } from '../holding/held-lock.js';
 import type { LockSettings } from '../lock.options.js';
 import type { SlotOrder } from './slot-order.js';
@@ -28,13 +28,13 @@ export class SlotFinder {
   #survey: Survey | undefined;
 
   constructor(
-    private readonly key: string,
+    private readonly spellings: Keys,
     slots: number,
     private readonly context: SlotContext,
     private readonly surveyor: SlotSurveyor,
     private readonly order: SlotOrder,
   ) {
-    this.#keys = slotKeys(key, slots);
+    this.#keys = slotKeys(spellings[0], slots);
   }
 
   /** @param isNeeded whether anyone still waits for the outcome */
@@ -48,7 +48,7 @@ export class SlotFinder {
       const index = this.order.takeNext(candidates);
       const outdated = this.#survey;
       const sentAt = runtime.clock.monotonic();
-      const outcome = await acquirer.attempt([this.#keys[index]!], settings);
+      const outcome = await acquirer.attempt(keysOfSlot(this.spellings, index), settings);
       if (!isFailedAttempt(outcome) || isUnknown(outcome)) return outcome;
       refusals.push(outcome);
       candidates.delete(index);
@@ -68,7 +68,7 @@ export class SlotFinder {
         candidates.delete(slot);
       }
     }
-    return allTaken(this.key, this.#keys.length, refusals);
+    return allTaken(this.spellings[0], this.#keys.length, refusals);
   }
 }
 

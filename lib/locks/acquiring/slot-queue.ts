@@ -1,9 +1,9 @@
 import { msUntil } from '../../common/deadline.js';
 import { LockBusyError } from '../../common/errors.js';
-import { slotKeys } from '../../common/lock-key.js';
+import { keysOfSlot, slotKeys } from '../../common/lock-key.js';
 import { afterPromises, runInBackground } from '../../common/runtime.js';
 import type { Stoppable } from './abort-listeners.js';
-import { isFailedAttempt, type FailedAttempt } from './acquirer.js';
+import { isFailedAttempt, type FailedAttempt, type Keys } from './acquirer.js';
 import type { HeldLock } from '../holding/held-lock.js';
 import { KeyCollector } from './key-collector.js';
 import { comparerOf, type LockSettings } from '../lock.options.js';
@@ -66,9 +66,13 @@ export class SlotQueue {
   #isScheduled = false;
 
   constructor(
-    private readonly key: string,
+    private readonly spellings: Keys,
     private readonly context: QueueContext,
   ) {}
+
+  private get key(): string {
+    return this.spellings[0];
+  }
 
   join(caller: SlotCaller): Wait {
     const { settings } = caller;
@@ -125,7 +129,8 @@ export class SlotQueue {
     const first = this.#first;
     if (!first || this.#calls.size <= this.#searches.size) return;
     if (this.#waiting) {
-      for (const key of this.#waiting.keys) if (!this.#waits.has(key)) this.#waitFor(key, this.#waiting.settings);
+      for (const [index, key] of this.#waiting.keys.entries())
+        if (!this.#waits.has(key)) this.#waitFor(keysOfSlot(this.spellings, index), this.#waiting.settings);
     } else {
       for (const { settings } of this.#leading(first.settings.slots!).slice(this.#searches.size))
         this.#search(settings);
@@ -179,9 +184,10 @@ export class SlotQueue {
     }
   }
 
-  #waitFor(key: string, settings: LockSettings): void {
+  #waitFor(keys: Keys, settings: LockSettings): void {
+    const [key] = keys;
     const { acquirer, runtime, waiters } = this.context;
-    const collector = new KeyCollector([key], settings, acquirer, runtime, () => undefined);
+    const collector = new KeyCollector(keys, settings, acquirer, runtime, (each) => waiters.onLocalRelease(each));
     const lastCall = strategyKindOf(waiters) === 'queue' ? this.#arrivals : Number.POSITIVE_INFINITY;
     const wait = { ...waiters.wait(key, settings, collector, () => undefined), collector, lastCall };
     this.#waits.set(key, wait);

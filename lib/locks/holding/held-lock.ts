@@ -4,6 +4,7 @@ import { LockLostError, LockOptionsError, renewalError, type LossReason } from '
 import { parallelOption } from '../../common/lock-key.js';
 import type { Capabilities } from '../../stores/capabilities.js';
 import type { CompletedWork } from '../completed-work.js';
+import { encodedFirst } from '../key-spellings.js';
 import { Lock } from '../lock.js';
 import type { LockSettings, TransferOptions } from '../lock.options.js';
 import type { HoldingContext } from './holding-context.js';
@@ -76,10 +77,10 @@ export class HeldLock extends Lock implements LivingLock {
 
   constructor(grant: Grant, settings: LockSettings, context: HeldLockContext, at: Timestamp) {
     super();
-    this.keys = grant.keys;
-    this.key = grant.keys[0];
+    this.keys = encodedFirst(grant.keys, settings);
+    this.key = this.keys[0];
     this.owner = grant.owner;
-    this.owners = grant.owners;
+    this.owners = grant.owners && this.keys.map((key) => grant.owners![grant.keys.indexOf(key)]!);
     this.token = grant.fencingToken;
     this.#settings = settings;
     this.#context = context;

@@ -9,12 +9,14 @@ import {
   toNodeFailures,
 } from '../../common/errors.js';
 import { parallelOption, toKeys } from '../../common/lock-key.js';
+import { allTrue } from '../../common/promises.js';
 import { quote } from '../../common/redact.js';
 import type { Clock, Runtime } from '../../common/runtime.js';
 import type { StoreWith } from '../../stores/capabilities.js';
 import type { AcquireResult, LockStore } from '../../stores/lock-store.js';
 import { ticketOwner } from '../../stores/support/owner.js';
 import { isFailedAttempt, type Acquirer, type FailedAttempt } from '../acquiring/acquirer.js';
+import { inBothSpellings, toSpellings } from '../key-spellings.js';
 import type { HeldLock } from './held-lock.js';
 import {
   optionsFor,
@@ -28,6 +30,8 @@ import {
 /** What the next process needs to continue the lock. */
 interface TicketContent {
   readonly key: string;
+  /** The other key of the lock, if a template has encoded `key`. */
+  readonly plainKey?: string | undefined;
   readonly fencingToken: number;
   /** The owner that has transferred the lock. */
   readonly holder: string;
@@ -42,8 +46,8 @@ interface TicketContent {
   readonly secret: string;
 }
 
-/** Two keys of the maximum length, with escapes and in base64. */
-const LONGEST_TICKET = 10_000;
+/** Three names of the maximum length, with escapes and in base64. */
+const LONGEST_TICKET = 15_000;
 const TICKET = /^([\w-]+)\.([0-9a-f]{16})$/;
 const HOLDER = /^[\w.-]{1,100}\/[\w-]{1,40}$/;
 
@@ -67,13 +71,13 @@ export async function transferLock(
   store: StoreWith<'transfer'>,
   { clock, random }: Runtime,
   lock: HeldLock,
-  { once, rememberForMs, aliases = [] }: LockSettings,
+  { once, rememberForMs, aliases = [], spellings }: LockSettings,
   options: TransferOptions,
 ): Promise<string> {
-  const { key, owner: holder, token: fencingToken } = lock;
+  const { key, keys, owner: holder, owners, token: fencingToken } = lock;
   const withinMs = toMs('within', options?.within, SHORTEST_TTL_MS);
   const option = parallelOption(lock);
-  if (lock.keys.length > 1 || option !== undefined) {
+  if ((spellings?.encoded ?? keys).length > 1 || option !== undefined) {
     const remedy = `it has ${option ?? 'several keys'}. Transfer a lock on a single key with a single holder.`;
     throw new LockOptionsError('transfer of lock', key, remedy);
   }
@@ -90,13 +94,17 @@ export async function transferLock(
   let isAwaited = true;
   await lock.releaseWith(async (keepForMs) => {
     const times = { transferredAt: storeTime(store, clock), withinMs, keepForMs: Math.ceil(keepForMs) };
-    const content: TicketContent = { key, fencingToken, holder, ...times, once, rememberForMs, secret: random.id() };
+    const work = { key, plainKey: keys[1], once, rememberForMs };
+    const content: TicketContent = { ...work, fencingToken, holder, ...times, secret: random.id() };
     const text = Buffer.from(JSON.stringify(content)).toString('base64url');
     const { checksum, id } = hashTicket(text);
     const nextOwner = ticketOwner(holder, id);
+    const grants = keys.map((each, index) => ({ key: each, owner: owners?.[index] ?? holder }));
     let isOwner = true;
     try {
-      isOwner = await store.transfer(key, holder, nextOwner, lockedForMs(content));
+      isOwner = await allTrue(
+        grants.map((grant) => store.transfer(grant.key, grant.owner, nextOwner, lockedForMs(content))),
+      );
       if (isOwner && isAwaited && !lock.loss) {
         ticket = `${text}.${checksum}`;
         return true;
@@ -106,7 +114,9 @@ export async function transferLock(
     }
     // Nobody gets the ticket, but some nodes can have either owner. A late transfer fails once the first is released.
     await Promise.allSettled(
-      [holder, nextOwner].map((owner) => store.release(key, owner, content.keepForMs || undefined)),
+      grants.flatMap((grant) =>
+        [grant.owner, nextOwner].map((owner) => store.release(grant.key, owner, content.keepForMs || undefined)),
+      ),
     );
     return isOwner;
   });
@@ -122,7 +132,8 @@ export async function transferLock(
 export class TransferredLock {
   readonly #content: TicketContent;
   readonly #owner: string;
-  #cleanup: Promise<unknown> | undefined;
+  /** By key. */
+  readonly #cleanups = new Map<string, Promise<unknown>>();
 
   /** @throws LockTicketError for an invalid ticket */
   constructor(
@@ -148,49 +159,49 @@ export class TransferredLock {
 
   /** Checks the options, and adds the settings that belong to the work and not to a process. */
   toSettings(options: ResumeOptions | undefined, defaults: LockSettings): LockSettings {
-    const { once, rememberForMs, keepForMs } = this.#content;
+    const { key, plainKey, once, rememberForMs, keepForMs } = this.#content;
     const minHoldMs = Math.max(0, keepForMs - this.#elapsedMs);
     const settings = toLockSettings(options, defaults, optionsFor('resume'));
-    return { ...settings, once, rememberForMs, minHoldMs };
+    const spellings = plainKey === undefined ? undefined : toSpellings(key, plainKey);
+    return { ...settings, once, rememberForMs, minHoldMs, spellings };
   }
 
   /** Makes one attempt. Unlike an attempt to acquire a key, it needs a key that has the owner of the ticket. */
   async resume(acquirer: Acquirer, settings: LockSettings): Promise<HeldLock | FailedAttempt> {
     const { store } = this;
     const exchange: LockStore = {
-      acquire: (_key, owner, ttlMs) => this.#exchange(owner, ttlMs),
+      acquire: (key, owner, ttlMs) => this.#exchange(key, owner, ttlMs),
       renew: (...args) => store.renew(...args),
-      release: (_key, owner) => this.#undoExchange(owner),
+      release: (key, owner) => this.#undoExchange(key, owner),
       clockCorrection: () => store.clockCorrection?.() ?? 0,
     };
-    const outcome = await acquirer.through(exchange).attempt([this.key], settings);
+    const outcome = await acquirer.through(exchange).attempt(inBothSpellings([this.key], settings), settings);
     return isFailedAttempt(outcome) && outcome.kind === 'busy' ? { ...outcome, error: () => this.#refusal() } : outcome;
   }
 
   /** Ends a resumed lock that no caller has received, so that the ticket works again. */
   giveBack(lock: HeldLock): Promise<boolean> {
-    return lock.releaseWith(() => this.#undoExchange(lock.owner));
+    return lock.releaseWith(() => allTrue(lock.keys.map((key) => this.#undoExchange(key, lock.owner))));
   }
 
-  async #undoExchange(owner: string): Promise<boolean> {
-    await this.#cleanup;
+  async #undoExchange(key: string, owner: string): Promise<boolean> {
+    await this.#cleanups.get(key);
     const remainingMs = lockedForMs(this.#content) - this.#elapsedMs;
-    return remainingMs > 0
-      ? this.store.transfer(this.key, owner, this.#owner, remainingMs)
-      : this.store.release(this.key, owner);
+    return remainingMs > 0 ? this.store.transfer(key, owner, this.#owner, remainingMs) : this.store.release(key, owner);
   }
 
-  async #exchange(owner: string, ttlMs: number): Promise<AcquireResult> {
-    const { key, fencingToken, withinMs, keepForMs } = this.#content;
+  async #exchange(key: string, owner: string, ttlMs: number): Promise<AcquireResult> {
+    const { fencingToken, withinMs, keepForMs } = this.#content;
     if (keepForMs > withinMs && this.#elapsedMs >= withinMs) return { acquired: false };
     try {
       const acquired = await this.store.transfer(key, this.#owner, owner, ttlMs);
       // On a node that did not answer, the key can still have the owner of the ticket, or this one after a refusal.
-      this.#cleanup = this.store.release(key, acquired ? this.#owner : owner).catch(() => undefined);
+      const cleanup = this.store.release(key, acquired ? this.#owner : owner).catch(() => undefined);
+      this.#cleanups.set(key, cleanup);
       return acquired ? { acquired, fencingToken } : { acquired };
     } catch (error) {
       // Some nodes may have made the exchange. They undo it, so that the ticket still works.
-      await this.#undoExchange(owner).catch(() => undefined);
+      await this.#undoExchange(key, owner).catch(() => undefined);
       throw error;
     }
   }
@@ -221,8 +232,18 @@ function storeTime(store: LockStore, clock: Clock): number {
 function parseContent(text: string): TicketContent | undefined {
   try {
     const content = JSON.parse(Buffer.from(text, 'base64url').toString()) as TicketContent;
-    const { key, once, holder, fencingToken, transferredAt, withinMs, keepForMs, rememberForMs } = content;
-    toKeys(once === undefined ? [key] : [key, once]);
+    const {
+      key,
+      plainKey = key,
+      once = key,
+      holder,
+      fencingToken,
+      transferredAt,
+      withinMs,
+      keepForMs,
+      rememberForMs,
+    } = content;
+    toKeys([key, plainKey, once]);
     const numbers = [fencingToken, transferredAt, withinMs, keepForMs, rememberForMs];
     const isValid = isText(holder, LONGEST_TICKET) && HOLDER.test(holder) && numbers.every(isCount);
     return isValid ? content : undefined;

@@ -115,5 +115,6 @@ export function isEnoughFor(outer: HeldLock, keys: readonly string[], settings: 
   if (outerOption !== undefined && outerOption !== parallelOption(settings)) return false;
   // A marker names all keys of its lock.
   if (settings.once !== undefined && keys.length !== outer.keys.length) return false;
-  return settings.slots !== undefined || keys.every((key) => outer.keys.includes(key));
+  const needed = settings.once === undefined && settings.spellings ? settings.spellings.plain : keys;
+  return settings.slots !== undefined || needed.every((key) => outer.keys.includes(key));
 }

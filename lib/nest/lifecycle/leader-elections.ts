@@ -4,7 +4,8 @@ import { stackOf } from '../../common/redact.js';
 import { startPause, systemRuntime } from '../../common/runtime.js';
 import type { LeaderCallbacks, LeaderElectionOptions } from '../../locks/leader-election.js';
 import type { LockManager } from '../../manager/lock-manager.js';
-import { LONGEST_LABEL } from '../../locks/lock.options.js';
+import { toSpellings } from '../../locks/key-spellings.js';
+import { LONGEST_LABEL, withSettings } from '../../locks/lock.options.js';
 import { electionOf } from '../decorators/leader-election.decorator.js';
 import type { InstanceWrapper } from '../internals/container.js';
 import { createLogger } from '../logger.js';
@@ -76,15 +77,17 @@ function toParticipants(providers: readonly InstanceWrapper[], manager: LockMana
     if (typeof instance.onLeadershipAcquired !== 'function') {
       throw misuse(instance, 'it has no method onLeadershipAcquired(lock), which the leader runs; add it.');
     }
-    const key = template.fill([], instance);
-    const other = keys.get(key);
+    const { name: key, plain = key } = template.spell([], instance);
+    const other = keys.get(plain);
     if (other === instance) return [];
     if (other) {
-      const remedy = `${nameOf(other)} has the same key ${JSON.stringify(key)}, so only one of the two could ever lead. Give each its own key, and provide each class in one module.`;
+      const remedy = `${nameOf(other)} has the same key ${JSON.stringify(plain)}, so only one of the two could ever lead. Give each its own key, and provide each class in one module.`;
       throw misuse(instance, remedy);
     }
-    keys.set(key, instance);
-    return [{ manager, key, options: { label: template.template.slice(0, LONGEST_LABEL), ...options }, instance }];
+    keys.set(plain, instance);
+    const labeled = { label: template.template.slice(0, LONGEST_LABEL), ...options };
+    const spellings = plain === key ? undefined : toSpellings(key, plain);
+    return [{ manager, key, options: withSettings(labeled, { spellings }), instance }];
   });
   participants.set(manager, keys);
   return added;

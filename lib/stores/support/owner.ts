@@ -22,6 +22,7 @@ interface OwnerSettings {
   readonly slots?: number | undefined;
   readonly autoRenew?: boolean;
   readonly ttlMs?: number;
+  readonly spellings?: object | undefined;
 }
 
 /** What the holder uses the key for, unless it is an ordinary lock. */
@@ -39,7 +40,8 @@ export interface LockUse {
  * `-slots4` at the end for a `LockUse`. The part before the slash identifies the manager. It contains neither spaces nor
  * slashes.
  *
- * If the lock is renewed, `0<ttl in ms>r` stands before the number. No number continues after a leading 0.
+ * If the lock is renewed, `0<ttl in ms>r` stands before the number. If its keys have two spellings, `0s` follows. No
+ * number continues after a leading 0.
  */
 export class Owners {
   readonly #manager: string;
@@ -63,8 +65,9 @@ export class Owners {
       this.#time = time;
       this.#prefix = `${this.#manager}/${Math.max(0, Math.floor(time)).toString(RADIX)}-`;
     }
+    const renewal = ttlMs === undefined ? '' : `0${ttlMs}r`;
     // Unlike `+`, `join` returns one flat string, which takes less memory.
-    const owner = [this.#prefix, ttlMs === undefined ? '' : `0${ttlMs}r`, (this.#count++).toString(RADIX)].join('');
+    const owner = [this.#prefix, renewal, settings.spellings ? '0s' : '', (this.#count++).toString(RADIX)].join('');
     if (slots !== undefined) return `${owner}-slots${slots}`;
     return isElection ? `${owner}-leader` : owner;
   }
@@ -88,6 +91,11 @@ export function renewedTtlOf({ autoRenew, ttlMs, slots }: OwnerSettings): number
 export function readRenewedTtl(owner: string): number | undefined {
   const [, ttlMs] = /^[^/]+\/[0-9a-z]+-0(\d+)r/.exec(owner) ?? [];
   return ttlMs === undefined ? undefined : Number(ttlMs);
+}
+
+/** Whether this owner holds its keys in two spellings, because a template has encoded a value. */
+export function hasTwoSpellings(owner: string): boolean {
+  return /^[^/]+\/[0-9a-z]+-(?:0\d+r)?0s/.test(owner);
 }
 
 /** Returns the part that all owners of one manager have in common. */

@@ -3,7 +3,7 @@ import { LockOptionsError } from '../../../lib/common/errors.js';
 import { KeyTemplate } from '../../../lib/nest/decorators/key-template.js';
 
 import 'reflect-metadata';
-const fill = (template: string, ...args: unknown[]): string => new KeyTemplate(template).fill(args);
+const fill = (template: string, ...args: unknown[]): string => new KeyTemplate(template).spell(args).name;
 
 describe('KeyTemplate', () => {
   it('replaces placeholders by arguments and their properties', () => {
@@ -20,7 +20,8 @@ describe('KeyTemplate', () => {
       target = { region: 'eu' };
     }
     class OrderJob extends Job {}
-    const keyFor = (template: string, instance: object): string => new KeyTemplate(template).fill(['a:b'], instance);
+    const keyFor = (template: string, instance: object): string =>
+      new KeyTemplate(template).spell(['a:b'], instance).name;
     expect(keyFor('sync:{this.name}', new Job())).toBe('sync:orders');
     expect(keyFor('{this.target.region}:{0}', new Job())).toBe('eu:a:b');
     expect(keyFor('{this.constructor.name}', new OrderJob())).toBe('OrderJob');
@@ -35,7 +36,7 @@ describe('KeyTemplate', () => {
         return typeof value === 'function' ? value.bind(target) : value;
       },
     });
-    expect(new KeyTemplate('{this.constructor.name}').fill([], proxy)).toBe('Job');
+    expect(new KeyTemplate('{this.constructor.name}').spell([], proxy).name).toBe('Job');
   });
 
   it('reads inherited properties and getters, which entities and documents have', () => {
@@ -96,7 +97,7 @@ describe('KeyTemplate', () => {
       const callOf = new Map<string, string>();
       for (let round = 0; round < 20_000; round++) {
         const parts = [word(), word(), word()];
-        const key = keyTemplate.fill(parts);
+        const key = keyTemplate.spell(parts).name;
         const call = JSON.stringify(parts);
         if (callOf.has(key) && callOf.get(key) !== call) collisions.push(key);
         callOf.set(key, call);
@@ -140,7 +141,7 @@ describe('KeyTemplate', () => {
     ['{0.customer}', [{ customer: Promise.resolve('c1') }], 'a promise. Await it before the call.'],
     ['{0.getId}', [{ getId: () => 'c1' }], "a function, which can't be converted to text."],
   ])('says for %s what the value is and what to do', (template, args, message) => {
-    expect(() => new KeyTemplate(template).fill(args, {})).toThrow(message);
+    expect(() => new KeyTemplate(template).spell(args, {})).toThrow(message);
   });
 
   it.each([
@@ -166,7 +167,7 @@ describe('KeyTemplate', () => {
       undecorated!: number;
     }
     const typed = (template: string, type: unknown, arg: unknown): string =>
-      new KeyTemplate(template).fill([arg], undefined, [type]);
+      new KeyTemplate(template).spell([arg], undefined, [type]).name;
     const error = expect.objectContaining({
       problem: 'must be a number in its shortest form, such as 5',
       fullMessage: expect.stringMatching(/is declared as a number, but is text in this call.* add ParseIntPipe/),
@@ -238,7 +239,7 @@ describe('KeyTemplate', () => {
   });
 
   it('refuses a class without a name', () => {
-    expect(() => new KeyTemplate('{this.constructor.name}').fill([], new (class {})())).toThrow(/is undefined/);
+    expect(() => new KeyTemplate('{this.constructor.name}').spell([], new (class {})())).toThrow(/is undefined/);
   });
 
   it('refuses a constant key that is too long when the template is created', () => {

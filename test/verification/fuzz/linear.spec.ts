@@ -27,7 +27,7 @@ const readers: [string, (text: string) => unknown][] = [
   ['a key', (text) => toKeys(text)],
   ['a list of keys', (text) => toKeys(text.split(''))],
   ['a template', (text) => new KeyTemplate(text)],
-  ['an argument of a template', (text) => args.fill([text])],
+  ['an argument of a template', (text) => args.spell([text]).name],
   ['a duration', (text) => toMs('ttl', text)],
   ['a label', (text) => toLockSettings({ label: text })],
   ['an unknown option', (text) => toLockSettings({ [text]: 1 })],
