@@ -3,6 +3,7 @@ import { adviseOnReentry } from '../../common/lock-advice.js';
 import type { Runtime } from '../../common/runtime.js';
 import type { Keys } from '../acquiring/acquirer.js';
 import type { CompletedWork } from '../completed-work.js';
+import type { EncodedKeys } from '../holding/encoded-keys.js';
 import { isReleased, ReentrantLock } from '../holding/reentrancy.js';
 import type { Lock } from '../lock.js';
 import type { LockSettings } from '../lock.options.js';
@@ -38,14 +39,16 @@ export async function reenter(
   keys: Keys,
   settings: LockSettings,
   hasCallback: boolean,
+  encodedKeys: EncodedKeys | undefined,
 ): Promise<Lock> {
   const { once } = settings;
   const turns = turnsOf(lock, runtime);
   const removeHolder = lock.addHolder();
-  const release = (): Promise<boolean> => {
+  const leave = (): Promise<boolean> => {
     turns.end(handle);
     return removeHolder();
   };
+  const release = encodedKeys ? () => encodedKeys.release().then(leave) : leave;
   const complete = once === undefined ? undefined : () => completedWork.add(lock, once, settings);
   const handle: Lock = new ReentrantLock(lock, release, complete);
   if (!hasCallback) enterUnit(new HandleUnit(handle));
@@ -54,6 +57,7 @@ export async function reenter(
     await turns.take(handle, keys, settings, { insideOf: unseen && (await unseen) });
     const receiver = hasCallback ? undefined : findScope();
     if (receiver && (await isAwaitedBy(receiver, 'alone'))) receiver.received(handle);
+    if (encodedKeys) await encodedKeys.acquire();
     if (handle.loss) throw handle.loss;
     return handle;
   } catch (error) {
