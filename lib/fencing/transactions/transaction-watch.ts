@@ -113,7 +113,8 @@ export class TransactionWatch extends Keeper implements Snapshot {
    * If the application catches an error, its library can report a commit although the server has rolled back. So this
    * asks the server, but only if a marker waits for the commit. Undefined if it needs no request. Never rejects.
    */
-  checkBeforeCommit(session = this.#session): Promise<unknown> | undefined {
+  checkBeforeCommit(): Promise<unknown> | undefined {
+    const session = this.#session;
     const canHide = session?.dialect === 'postgres' || (session?.dialect === 'mysql' && this.#status === 'doubtful');
     if (!canHide || this.isVerified || this.workCount === 0) return undefined;
     this.verified();

@@ -6,9 +6,12 @@ import type { Keys } from '../acquiring/acquirer.js';
 import type { HeldLock, HolderRelease } from '../holding/held-lock.js';
 import type { LockSettings } from '../lock.options.js';
 import type { TaskGroup } from '../shutdown/task-group.js';
+import { findAwaitingKeepers } from './awaiting.js';
 import { borrowLock } from './borrowed-lock.js';
+import type { Keeper, Snapshot } from './keeper.js';
 import type { Keepers } from './keepers.js';
 import type { KeptKeys } from './kept-keys.js';
+import { SnapshotCheck } from './snapshot-check.js';
 import { currentUnits } from './unit.js';
 
 /** What the call for the lock does itself. */
@@ -88,9 +91,20 @@ export class Borrowing {
     }
   }
 
-  /** Whether other units have had all these keys before the keeper, so that it has read nothing without them. */
-  areOlderThan(kept: KeptKeys, keys: Keys): boolean {
-    return keys.every((key) => (this.#keeperOf(key) ?? kept) !== kept);
+  /** For a call with a callback, in its async context. Undefined if its work may read from any snapshot. */
+  async createSnapshotCheck(keys: Keys, settings: LockSettings): Promise<SnapshotCheck | undefined> {
+    if (settings.allowOldSnapshot || settings.mode === 'shared') return undefined;
+    // A listener of `emit` only has the async context of its sender's transaction.
+    const awaiting = await findAwaitingKeepers(this.keepers, currentUnits(), settings);
+    const snapshots = new Map<Keeper, Snapshot>();
+    for (const kept of this.#around) {
+      const { keeper } = kept;
+      // A key that another unit lends was held before this keeper began.
+      const isOlderThanLock = keys.some((key) => (this.#keeperOf(key) ?? kept) === kept);
+      if (keeper.findSnapshot && isOlderThanLock && awaiting.includes(keeper))
+        snapshots.set(keeper, await keeper.findSnapshot());
+    }
+    return new SnapshotCheck(keys[0], snapshots);
   }
 
   /** @throws LockDoneError if an earlier call has done the work, whose marker waits for its keeper */

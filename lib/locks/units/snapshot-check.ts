@@ -1,10 +1,5 @@
 import { LockOptionsError } from '../../common/errors.js';
-import type { LockSettings } from '../lock.options.js';
-import { findAwaitingKeepers } from './awaiting.js';
 import type { Keeper, Snapshot } from './keeper.js';
-import type { Keepers } from './keepers.js';
-import type { KeptKeys } from './kept-keys.js';
-import type { Units } from './unit.js';
 
 const OLD_SNAPSHOT =
   'that transaction reads from a snapshot, as under `REPEATABLE READ` and on MongoDB, so it can miss what the last holder has saved. ' +
@@ -19,27 +14,7 @@ export class SnapshotCheck {
   readonly #used = new Set<Snapshot>();
   #refusal: Error | undefined;
 
-  /**
-   * Must be called in the async context of the call.
-   * @param older the keepers that have begun before the call has its keys
-   */
-  static async create(
-    keepers: Keepers,
-    units: Units,
-    key: string,
-    settings: LockSettings,
-    older: readonly KeptKeys[],
-  ): Promise<SnapshotCheck | undefined> {
-    if (settings.allowOldSnapshot || settings.mode === 'shared') return undefined;
-    // A listener of `emit` only has the async context of its sender's transaction.
-    const awaiting = await findAwaitingKeepers(keepers, units, settings);
-    const snapshots = new Map<Keeper, Snapshot>();
-    for (const { keeper } of older)
-      if (keeper.findSnapshot && awaiting.includes(keeper)) snapshots.set(keeper, await keeper.findSnapshot());
-    return new SnapshotCheck(key, snapshots);
-  }
-
-  private constructor(
+  constructor(
     private readonly key: string,
     private readonly snapshots: Map<Keeper, Snapshot>,
   ) {

@@ -436,17 +436,10 @@ it('An event of CQRS 10, whose bus binds the instance of a handler, waits for th
 });
 
 describe('A listener whose sender is in a transaction', () => {
-  class KnexTransaction {
-    hasEnded = false;
-    queryBuilder(): void {}
-    isCompleted(): boolean {
-      return this.hasEnded;
-    }
-  }
   /** Like the provider of `@nestjs-cls/transactional`. */
   @Injectable()
   class TransactionHost {
-    tx: KnexTransaction | undefined;
+    tx: FakeTransaction | undefined;
     withoutTransaction(): void {}
     isTransactionActive(): boolean {
       return this.tx !== undefined;
@@ -460,11 +453,11 @@ describe('A listener whose sender is in a transaction', () => {
     ['the event', true, [1]],
   ])('that %s has, and that has ended after one ttl: %s, handles %j', async (place, hasEnded, expected) => {
     const { app, emitter, clock, release, handled } = await start('Listener', {}, {}, TransactionHost);
-    const tx = new KnexTransaction();
+    const tx = new FakeTransaction();
     if (place === 'a provider') app.get(TransactionHost).tx = tx;
     void emitter.emitAsync('ordered', place === 'a provider' ? { id: 1 } : { id: 1, tx });
     await clock.advance(1000);
-    tx.hasEnded = hasEnded;
+    if (hasEnded) await tx.commit();
     await clock.advance(TTL_MS);
     await release();
     expect(handled).toEqual(expected);
