@@ -33,13 +33,9 @@ export function findInArguments(args: readonly unknown[]): ObservedTransaction[]
 export function createProviderSearch(providers: readonly unknown[]): () => ObservedTransaction[] {
   const objects = providers.filter(isObject);
   // An application often keeps its database in a field of a service.
-  for (const object of new Set([
-    ...objects,
-    ...objects.flatMap((provider) => ignoringErrors(() => fieldsOf(provider)) ?? []),
-  ]))
-    ignoringErrors(() =>
-      SOURCES.find(({ attach, methods }) => attach && definesMethods(object, methods))?.attach!(object),
-    );
+  const fields = objects.flatMap((provider) => ignoringErrors(() => fieldsOf(provider)) ?? []);
+  for (const object of new Set([...objects, ...fields]))
+    ignoringErrors(() => SOURCES.find((source) => source.attach && matches(source, object))?.attach!(object));
   const searches = objects.flatMap((provider) => {
     const source = ignoringErrors(() => findContextSource(provider));
     return source ? [() => source.read!(provider, readKnownTransaction)] : [];
@@ -69,16 +65,15 @@ export function readKnownTransaction(tx: object): ObservedTransaction {
 /** Returns the transaction of any object. It runs no getter or method of an object that it doesn't recognize. */
 export function readTransaction(value: object): ObservedTransaction | undefined {
   const canInspect = isInspectable(value);
-  const matches = ({ read, methods, isProxy: needsProxy }: Source): boolean =>
-    read !== undefined &&
-    (needsProxy
-      ? isProxy(value) && methods.every((name) => name in value)
-      : canInspect && definesMethods(value, methods));
-  const source = SOURCES.find(matches);
+  const source = SOURCES.find((each) => each.read && (canInspect || each.isProxy) && matches(each, value));
   if (source) return source.read!(value, readKnownTransaction);
   // In TypeORM, a repository of a transaction and the event of a subscriber have the runner.
   const runner = canInspect && readValue(value, 'queryRunner');
   return isInspectable(runner) && runner !== value ? readTransaction(runner) : undefined;
+}
+
+function matches({ methods, isProxy: needsProxy }: Source, object: object): boolean {
+  return needsProxy ? isProxy(object) && methods.every((name) => name in object) : definesMethods(object, methods);
 }
 
 function findTransaction(value: object, read: typeof readTransaction): ObservedTransaction | undefined {

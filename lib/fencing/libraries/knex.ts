@@ -7,7 +7,16 @@ import { SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
 import { ifAny, sqlClaim, type Library } from './library.js';
 import { TransactionWatch, type ObservedTransaction } from '../transactions/transaction-watch.js';
-import { before, checkAndCommit, endsWith, isolationLevels, noteCommit, watchOnce } from '../transactions/watching.js';
+import {
+  after,
+  asOwner,
+  before,
+  checkAndCommit,
+  endsWith,
+  isolationLevels,
+  noteCommit,
+  watchOnce,
+} from '../transactions/watching.js';
 import { readMessagesOfPg } from './pg.js';
 
 export const knex: Library = {
@@ -68,14 +77,28 @@ const begin: Interceptor = (call, [work, config, outer]) => {
     if (!outer) intercept(trx, { commit: (commit, args) => noteCommit(commit(args)) });
     return work(trx);
   };
-  const transaction = call([run, config, outer]);
+  const transaction: any = asOwner(call, [run, config, outer]);
   return transaction;
 };
 
 function readTransaction(trx: any): ObservedTransaction {
   // A savepoint commits with its parent.
-  if (trx.parentTransaction) return readTransaction(trx.parentTransaction);
-  return { state: () => (trx.isCompleted() ? 'ended' : 'open'), watch: () => watchOnce(trx, watchTransaction) };
+  let outermost = trx;
+  while (outermost.parentTransaction) outermost = outermost.parentTransaction;
+  const watch = (): TransactionWatch => {
+    for (let each = trx; each; each = each.parentTransaction) hookStreams(each);
+    return watchOnce(outermost, watchTransaction);
+  };
+  return { state: () => (outermost.isCompleted() ? 'ended' : 'open'), watch };
+}
+
+/** Knex drops an error from before the start of a stream, such as a refusal, so that its reader would wait forever. */
+function hookStreams(trx: any): object {
+  hookOnce(trx.client, {
+    stream: (call, args) => after(call(args), (hasSucceeded, error) => hasSucceeded || args[2].destroy(error)),
+    transaction: (call, [work, ...rest]) => call([(nested: object) => work(hookStreams(nested)), ...rest]),
+  });
+  return trx;
 }
 
 function watchTransaction(trx: any): TransactionWatch {

@@ -8,6 +8,7 @@ import type { StatementGate } from '../transactions/statement-gate.js';
 import { allowOnly, sqlClaim, type Library } from './library.js';
 import { CONNECTION_WAIT_MS, TransactionWatch, type ObservedTransaction } from '../transactions/transaction-watch.js';
 import {
+  asOwner,
   before,
   endsWith,
   interceptUntilEnd,
@@ -90,9 +91,15 @@ function attach(db: any): void {
     return object;
   };
   const execute: Interceptor = (call, [work], builder) => {
-    const level = isolationLevels.get(builder);
-    if (work) return noteCommit(call([(trx: object) => work(note(trx, level))]));
-    return call([]).then((trx: object) => note(trx, level));
+    const noteBegin = (trx: any): object => {
+      // The copies and savepoints of a transaction have its connection.
+      void trx
+        .getExecutor()
+        .provideConnection(async (connection: object) => note(connection, isolationLevels.get(builder)));
+      return trx;
+    };
+    if (!work) return call([]).then(noteBegin);
+    return noteCommit(asOwner(call, [(trx: object) => work(noteBegin(trx))]));
   };
   for (const builder of [db.transaction(), db.startTransaction()])
     hookOnce(Object.getPrototypeOf(builder), {
@@ -123,6 +130,7 @@ async function findWatch(trx: any): Promise<TransactionWatch> {
   let watch = early;
   const connect = async (given: object): Promise<void> => {
     connection = given;
+    early.hasBegunWith(isolationLevels.get(given));
     watch = watchOnce(given, () => watchConnection(given, early));
     if (watch !== early) watch.onEnd(() => early.end(watch.hasSucceeded));
   };

@@ -11,6 +11,7 @@ import { ifAny, sqlClaim, type Library } from './library.js';
 import { TransactionWatch, type ObservedTransaction } from '../transactions/transaction-watch.js';
 import {
   after,
+  asOwner,
   checkAndCommit,
   endsWith,
   isolationLevels,
@@ -130,7 +131,7 @@ function isReal(client: any): boolean {
   return typeof client._clientVersion === 'string';
 }
 
-/** Clients with extensions, and transactions, inherit the method. */
+/** Clients with extensions, and transactions, inherit the method of the original client. */
 function attach(client: any): void {
   const $transaction: Interceptor = (call, args, self) => {
     const [work, options] = args;
@@ -141,9 +142,9 @@ function attach(client: any): void {
       isolationLevels.set(tx, isNested ? isolationLevels.get(self) : level);
       return work(tx);
     };
-    return noteCommit(call([run, ...args.slice(1)]), () => !isNested);
+    return noteCommit(asOwner(call, [run, ...args.slice(1)]), () => !isNested);
   };
-  if (isReal(client)) hookOnce(client, { $transaction });
+  if (isReal(client)) hookOnce(client._originalClient, { $transaction });
 }
 
 function readTransaction(tx: object): ObservedTransaction | undefined {

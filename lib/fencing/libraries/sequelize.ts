@@ -7,7 +7,15 @@ import { SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
 import { refuseOptions, sqlClaim, unsupportedDatabase, type Library } from './library.js';
 import { TransactionWatch, type ObservedTransaction } from '../transactions/transaction-watch.js';
-import { before, checkAndCommit, endsWith, noteCommit, readStatements, watchOnce } from '../transactions/watching.js';
+import {
+  asOwner,
+  before,
+  checkAndCommit,
+  endsWith,
+  noteCommit,
+  readStatements,
+  watchOnce,
+} from '../transactions/watching.js';
 import { readMessagesOfPg } from './pg.js';
 
 /** Those of the drivers. */
@@ -31,7 +39,10 @@ export const sequelize: Library = {
       hasContext: true,
       // `_cls` is the namespace of `useCLS`.
       read: (db) => readTransaction(Object.getPrototypeOf(db).constructor._cls?.get('transaction')),
-      attach: ({ queryInterface }) => hookOnce(queryInterface, { commitTransaction }),
+      attach({ queryInterface }) {
+        hookOnce(queryInterface, { commitTransaction });
+        hookOnce(queryInterface.sequelize, { transaction: asOwner });
+      },
     },
     { methods: ['afterCommit', 'rollback'], read: readTransaction },
   ],

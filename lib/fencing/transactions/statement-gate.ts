@@ -69,12 +69,12 @@ export class StatementGate {
   /** For a nested transaction that the library begins and ends with statements of its own. */
   async runSavepoint(run: () => unknown): Promise<unknown> {
     this.check();
-    const savepoint = {};
-    this.#watch?.savepointSet(savepoint);
+    // A watch that begins inside of the savepoint has no other work.
+    const undo = this.#watch?.savepointBegun() ?? (() => this.#watch?.rolledBackTo(undefined));
     try {
       return await run();
     } catch (error) {
-      this.#watch?.rolledBackTo(savepoint);
+      undo();
       throw error;
     }
   }

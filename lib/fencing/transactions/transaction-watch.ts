@@ -78,8 +78,11 @@ export class TransactionWatch extends Keeper implements Snapshot {
   }
 
   /** Other code will report a rollback that the library hides. */
-  verified(level?: unknown): void {
+  verified(): void {
     this.#status = 'verified';
+  }
+
+  hasBegunWith(level: unknown): void {
     this.#level ??= level;
   }
 
@@ -95,7 +98,9 @@ export class TransactionWatch extends Keeper implements Snapshot {
     const statements = splitStatements(sql, dialect).filter((statement) => !this.#noteSavepoint(statement));
     if (statements.length === 0 && sql !== '') return undefined;
     const kind = kindOf(sql, dialect);
-    if (kind === 'ending') return statements.some((statement) => ROLLBACK.test(statement)) ? 'rollback' : 'commit';
+    // In an unknown database, `END` can close a block with several statements.
+    if (kind === 'ending' && (this.#session || statements.length === 1))
+      return statements.some((statement) => ROLLBACK.test(statement)) ? 'rollback' : 'commit';
     if (kind === 'unknown') this.#doubt();
     return void this.used();
   }
@@ -121,12 +126,14 @@ export class TransactionWatch extends Keeper implements Snapshot {
     return canCommit(session).then((can) => can || this.end(false));
   }
 
-  savepointSet(name: unknown): void {
-    this.#savepoints.push({ name, workCount: this.workCount });
+  /** For a savepoint whose statements are not seen. Returns the function to call at its rollback. */
+  savepointBegun(): () => void {
+    const { workCount } = this;
+    return () => this.undoWorkAfter(workCount);
   }
 
-  savepointReleased(name: unknown): void {
-    this.#savepoints.length = Math.max(0, this.#indexOf(name));
+  savepointSet(name: unknown): void {
+    this.#savepoints.push({ name, workCount: this.workCount });
   }
 
   /** An unknown savepoint is older than this watch, and so than all of its work. */
@@ -145,7 +152,7 @@ export class TransactionWatch extends Keeper implements Snapshot {
     const [, sets, releases, name] = SAVEPOINT.exec(statement.toLowerCase()) ?? [];
     if (name === undefined) return false;
     if (sets) this.savepointSet(name);
-    else if (releases) this.savepointReleased(name);
+    else if (releases) this.#savepoints.length = Math.max(0, this.#indexOf(name));
     else this.rolledBackTo(name);
     return true;
   }

@@ -1,4 +1,5 @@
 import { isPromise } from 'node:util/types';
+import { runAsTransactionOwner } from '../../locks/units/handles.js';
 import { scopesOf } from '../../locks/units/lock-scope.js';
 import { intercept, type Interceptor, type Interceptors } from './interceptors.js';
 import { textOf } from './statement-kinds.js';
@@ -90,6 +91,11 @@ export function before(listener: (...args: any[]) => unknown): Interceptor {
   };
 }
 
+/** For a method that runs a callback in a new transaction. */
+export function asOwner<T>(call: (args: any[]) => T, args: any[]): T {
+  return runAsTransactionOwner(() => call(args));
+}
+
 /** Tells the running work when it has committed a transaction of its own. Returns the result of `commit`. */
 export function noteCommit<T>(commit: PromiseLike<T>, isOutermost = (): boolean => true): PromiseLike<T> {
   const scopes = scopesOf();
@@ -119,21 +125,21 @@ export function watchPromise(
   outerTx?: object,
 ): PromiseLike<unknown> {
   const outer = outerTx && providedWatches.get(outerTx);
-  const savepoint = {};
+  let undo: (() => void) | undefined;
   let watch: TransactionWatch | undefined;
   const register = (tx: object): TransactionWatch => {
     // After a conflict, a library can roll back and repeat the callback.
-    watch?.rolledBackTo(savepoint);
+    undo?.();
     watch ??= outer ?? begin(tx);
-    watch.savepointSet(savepoint);
+    undo = watch.savepointBegun();
     providedWatches.set(tx, watch);
     return watch;
   };
   // A synchronous transaction must get its result at once.
   const check = (result: any): unknown =>
     outer || typeof result?.then !== 'function' ? result : after(result, (can) => can && watch?.checkBeforeCommit());
-  const result = run(register, check);
+  const result = runAsTransactionOwner(() => run(register, check));
   return after(outerTx ? result : noteCommit(result), (hasSucceeded) =>
-    outer ? hasSucceeded || watch?.rolledBackTo(savepoint) : watch?.end(hasSucceeded),
+    outer ? hasSucceeded || undo?.() : watch?.end(hasSucceeded),
   );
 }

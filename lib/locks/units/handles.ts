@@ -1,14 +1,19 @@
-import { currentUnits, enterUnit, type Unit, type Units } from './unit.js';
+import { currentUnits, enterUnit, runInUnit, type Unit, type Units } from './unit.js';
 
 /** How many locks each unit has from `acquire`, or in a transaction. No unit of their own shows them. */
 const counts = new WeakMap<Unit, number>();
 
-/** Marks code that is in no other unit, from the moment at which it passes a transaction to a locked method. */
+/** Marks code that has a transaction, and is in no other unit. A listener that it awaits then sees its kept keys. */
 class TransactionOwner implements Unit {
   readonly isOpen = false;
 }
 
-/** Call this in the async context of that code. It lets a listener that the code awaits later see the kept keys. */
+/** For a method that runs a callback in a new transaction. */
+export function runAsTransactionOwner<T>(begin: () => T): T {
+  return findOwner(currentUnits()) ? begin() : runInUnit(new TransactionOwner(), begin);
+}
+
+/** For code that passes a transaction to a locked method. It marks the rest of that async function. */
 export function markTransactionOwner(): void {
   if (!findOwner(currentUnits())) enterUnit(new TransactionOwner());
 }

@@ -9,6 +9,7 @@ const METHODS = {
   increments: (tx: unknown) => increment(tx),
   'catches its errors': (tx: unknown) => increment(tx).catch(() => undefined),
   'increments in a savepoint': (tx: unknown) => current().setup.savepoint(tx, increment),
+  'reads a stream of Knex': (tx: any) => tx('counter').stream().toArray(),
   claims: (tx: any) => claimFence(tx, LockManager.current()).then(() => increment(tx)),
   'has its own transaction': () => current().setup.requireNew!(increment),
   'sends no statement': async () => undefined,
@@ -28,7 +29,9 @@ export function callAfterRead({ method, level, hasRival = true, allowsOldSnapsho
   const { client, setup } = current();
   return run(async (wallets, locks) => {
     const rival = AsyncLocalStorage.bind(() =>
-      locks.withLock('wallet', (lock) => fencedTransaction(client.root.fork?.() ?? client.root, lock, increment)),
+      locks.withLock('wallet', (lock) =>
+        fencedTransaction(client.root.$pool ?? client.root.fork?.() ?? client.root, lock, increment),
+      ),
     );
     const readAndCall = async (tx: unknown): Promise<void> => {
       await client.query(tx, 'SELECT total FROM counter');

@@ -14,6 +14,8 @@ import {
   MemoryStore,
   WithLock,
 } from '../../../lib/index.js';
+import { hasHandle } from '../../../lib/locks/units/handles.js';
+import { currentUnits } from '../../../lib/locks/units/unit.js';
 import { instruments } from '../../support/locks/instruments.js';
 import type { Load } from './application.js';
 import { rowsOf, type Client } from './differential/subject.js';
@@ -77,6 +79,19 @@ const SETUPS = {
     passesArgument: true,
   }),
 
+  /** The database is only in a service. Prisma has an extension, and the transaction of Kysely is a copy. */
+  'argument from a service': (): Setup => {
+    const db = client.root.$extends?.({}) ?? client.root;
+    const copy = (tx: any): unknown => tx.withoutPlugins?.() ?? tx;
+    return {
+      providers: [{ provide: 'service', useFactory: () => ({ db }) }],
+      transaction: (work, options) => client.own((tx) => work(copy(tx)), options, db),
+      savepoint: (tx, work) => client.nest(tx, work),
+      requireNew: (work) => client.own(work),
+      passesArgument: true,
+    };
+  },
+
   /** Nest doesn't know the database. */
   'argument without a provider': (): Setup => ({
     transaction: (work, options) => client.own(work, options),
@@ -110,15 +125,17 @@ const SETUPS = {
   },
 
   '@nestjs-cls/transactional with pg-promise'(): Setup {
-    const begin = (db: any, work: Work, setTx: (tx: object) => void): Promise<unknown> =>
-      db.tx((tx: object) => {
+    const begin = (db: any, work: Work, setTx: (tx: object) => void, level?: string): Promise<unknown> =>
+      db.tx(async (tx: any) => {
+        if (level) await tx.none(`SET TRANSACTION ISOLATION LEVEL ${level}`);
         setTx(tx);
         return work();
       });
     return withClsAdapter({
       connectionToken: 'db',
       optionsFactory: (db: object) => ({
-        wrapWithTransaction: (_options: unknown, work: Work, setTx: () => void) => begin(db, work, setTx),
+        wrapWithTransaction: (options: any, work: Work, setTx: () => void) =>
+          begin(db, work, setTx, options?.isolationLevel),
         wrapWithNestedTransaction: (_options: unknown, work: Work, setTx: () => void, outer: object) =>
           begin(outer, work, setTx),
         getFallbackInstance: () => db,
@@ -446,6 +463,20 @@ export function claimTwice(count: number): Promise<unknown> {
     wallets.add(() => claimFence(tx, LockManager.current()).then(() => increment(tx)), given(tx));
   const checkout = (wallets: Wallets) => setup.transaction((tx) => claim(wallets, tx).then(() => claim(wallets, tx)));
   return run((wallets) => Promise.all(Array.from({ length: count }, () => checkout(wallets))));
+}
+
+/** Returns whether a listener that the code awaits would see that its sender has a key. */
+export function ownsKeptKey(): Promise<object> {
+  return run(async (wallets) => {
+    const hasKey = (): boolean => currentUnits().some(hasHandle);
+    const isOutside = AsyncLocalStorage.bind(hasKey);
+    let seen = {};
+    await setup.transaction(async (tx) => {
+      await Promise.resolve().then(() => add(wallets, tx));
+      seen = { inside: hasKey(), outside: isOutside() };
+    });
+    return seen;
+  });
 }
 
 /** As a listener that nobody awaits, the method begins in the transaction, and ends after its commit. */

@@ -92,6 +92,14 @@ describe('A transaction of TypeORM', () => {
     expect(await stateAfter(new Runner(), (runner) => runner.query(sql))).toBe(state);
   });
 
+  it.each([
+    ['open', 'BEGIN book_seat(1); END;'],
+    ['rolled back', 'ROLLBACK'],
+  ])('on Oracle is %s after `%s`', async (state, sql) => {
+    const runner = Object.assign(new Runner(), { dataSource: { options: { type: 'oracle' } } });
+    expect(await stateAfter(runner, () => runner.query(sql))).toBe(state);
+  });
+
   it('is rolled back after a COMMIT that fails, whose error reaches the caller', async () => {
     const runner = Object.assign(new Runner(), { query: fail });
     expect(await stateAfter(runner, () => expect(runner.commit()).rejects.toBe(FAILURE))).toBe('rolled back');

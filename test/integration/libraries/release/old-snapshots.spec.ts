@@ -35,10 +35,12 @@ function casesOf(versions: string, server: string): [string, Kind][] {
     [library, 'fencedTransaction'],
   ]);
   cases.push(['the driver', 'fencedTransaction'], ['MikroORM', 'MikroORM']);
+  if (server === 'MySQL') cases.unshift(['Prisma', 'argument from a service'], ['Kysely', 'argument from a service']);
   if (server === 'PostgreSQL') {
     cases.push(['the driver', 'argument'], ['postgres.js', 'fencedTransaction'], ['Drizzle', 'Drizzle on postgres.js']);
   }
   if (versions === 'versions/previous') return cases;
+  if (server === 'PostgreSQL') cases.push(['the driver', '@nestjs-cls/transactional with pg-promise']);
   if (server === 'PostgreSQL') cases.push(['Prisma 8', 'fencedTransaction']);
   cases.push(['TypeORM', '@nestjs-cls/transactional'], ['Prisma', '@nestjs-cls/transactional with Prisma']);
   // CLS stays switched on, so no other test of Sequelize may follow.
@@ -80,6 +82,12 @@ describe.each(allIfThorough(['versions/current', 'versions/previous', 'latest'])
         ])('is refused if it %s, because its snapshot is old', async (method) =>
           expect(await tell({ method })).toEqual(['refused', 1]),
         );
+
+        if (library === 'Knex' && server === 'MySQL') {
+          it('is refused if it reads a stream', async () => {
+            expect(await tell({ method: 'reads a stream of Knex' })).toEqual(['refused', 1]);
+          });
+        }
 
         it('sees the last holder under READ COMMITTED', async () => {
           expect(await tell({ method: 'increments', level: 'read committed' })).toEqual(['saved', 2]);

@@ -46,13 +46,16 @@ function testLibrary(versions: string, library: string, kind: Parameters<typeof 
     expect(await readCounter()).toBe(8);
   });
 
-  // The statements of pg-promise can't be seen.
-  if (kind !== '@nestjs-cls/transactional with pg-promise') {
-    it('repeats such work after a rollback that the application sends itself', async () => {
-      await programs('deliverInRawSavepoint');
-      expect(await readCounter()).toBe(1);
-      await programs('deliverAfterFailedCommit', 'ROLLBACK');
-      expect(await readCounter()).toBe(1);
+  it('repeats such work after a rollback that the application sends itself', async () => {
+    await programs('deliverInRawSavepoint');
+    expect(await readCounter()).toBe(1);
+    await programs('deliverAfterFailedCommit', 'ROLLBACK');
+    expect(await readCounter()).toBe(1);
+  });
+
+  if (kind === 'argument' && library !== 'the driver' && library !== 'MikroORM') {
+    it('counts its kept keys for the code of its callback, also if a helper has taken them', async () => {
+      expect(await programs('ownsKeptKey')).toEqual({ inside: true, outside: false });
     });
   }
 
