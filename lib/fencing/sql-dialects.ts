@@ -77,7 +77,7 @@ const mysql: Dialect = {
       if (Number(column(inSnapshot, 'claims')) + 1 === Number(column(rows[0], 'claims'))) continue;
       const remedy =
         'another transaction has claimed the resource since the first read of this one, so an update could be lost. ' +
-        'Roll back. Call `claimFence` once, with all resources, as the first statement of a transaction.';
+        'Roll back, and repeat the transaction. To avoid that, use `READ COMMITTED`, or call `claimFence` once, with all resources, as the first statement of a transaction.';
       throw new LockOptionsError('db', 'with an outdated snapshot', remedy);
     }
   },

@@ -143,8 +143,11 @@ function readManager(em: any, readInner: (tx: object) => ObservedTransaction): O
   const watch = async (): Promise<TransactionWatch | undefined> => {
     const found = await inner.watch!();
     const current = em.getContext?.(false) ?? em;
-    // Work can change an entity without a statement.
-    found?.holdsChangesIf(() => hasEntities(current) || current.getUnitOfWork(false).getPersistStack().size > 0);
+    found?.delaysChanges(() => {
+      if (current.getUnitOfWork(false).getPersistStack().size > 0) return 'written';
+      // Work can have changed an entity that its caller has loaded.
+      return hasEntities(current) ? 'unknown' : 'unused';
+    });
     return found;
   };
   return { ...inner, watch };

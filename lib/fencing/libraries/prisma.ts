@@ -184,8 +184,9 @@ async function watchTransaction(tx: any): Promise<TransactionWatch | undefined> 
 function watchClient({ _engine: engine, _requestHandler: handler }: any): Map<unknown, OpenTransaction> {
   const open = new Map<unknown, OpenTransaction>();
   const request: Interceptor = (call, args) => {
-    const [{ transaction: given, args: statement }] = args;
+    const [{ transaction: given, action, args: statement }] = args;
     const watch = open.get(given?.id)?.watch;
+    if (/^(?:create|update|upsert|delete)/.test(action)) watch?.written();
     return watch ? readStatements(watch)(() => call(args), [statement?.query]) : call(args);
   };
   const transaction: Interceptor = (call, args) => {

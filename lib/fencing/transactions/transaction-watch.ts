@@ -1,6 +1,6 @@
 import { waitAtMost } from '../../common/promises.js';
 import { systemRuntime } from '../../common/runtime.js';
-import { Keeper, type ObservedKeeper, type Snapshot } from '../../locks/units/keeper.js';
+import { Keeper, type ObservedKeeper, type Snapshot, type Use } from '../../locks/units/keeper.js';
 import { scopesOf } from '../../locks/units/lock-scope.js';
 import { hasCode, IN_FAILED_TRANSACTION, ROLLBACKS } from '../database-errors.js';
 import { read } from '../sql-dialects.js';
@@ -14,6 +14,7 @@ export type ObservedTransaction = ObservedKeeper<TransactionWatch>;
 const SAVEPOINT =
   /^(?:(savepoint|save\s+transaction)|(release)(?:\s+savepoint)?|rollback\s+(?:(?:work\s+|transaction\s+)?to(?:\s+savepoint)?|transaction))\s+["`]?([^\s"`]+)/i;
 const ROLLBACK = /^(?:rollback|abort|prepare)\b/i;
+const WRITE = /^(?:insert|update|delete|replace|merge)\b/i;
 const SNAPSHOT_LEVEL = /repeatable.?read|snapshot/i;
 /** Neither takes a snapshot. MySQL shows only the level of the session, and older versions call it `tx_isolation`. */
 const SHOW_LEVEL: Partial<Record<SqlDialect, string>> = {
@@ -31,7 +32,8 @@ export class TransactionWatch extends Keeper implements Snapshot {
   #levelFound: Promise<void> | undefined;
   /** Undefined if nothing shows its statements. */
   #uses: number | undefined;
-  #hasUnsentChanges = (): boolean => false;
+  #writes = 0;
+  #readUnsent = (): Use => 'unused';
   /** `doubtful` after a statement that may have rolled it back. With `verified`, other code finds that out. */
   #status: 'open' | 'doubtful' | 'verified' = 'open';
 
@@ -63,9 +65,13 @@ export class TransactionWatch extends Keeper implements Snapshot {
     return this;
   }
 
-  override watchUse(): () => boolean {
-    const uses = this.#uses;
-    return () => uses !== undefined && uses === this.#uses && !this.#hasUnsentChanges();
+  override watchUse(): () => Use {
+    const [uses, writes] = [this.#uses, this.#writes];
+    return () => {
+      const unsent = this.#readUnsent();
+      if (this.#writes > writes || unsent === 'written') return 'written';
+      return uses !== undefined && uses === this.#uses ? unsent : 'unknown';
+    };
   }
 
   statementsAreShown(): void {
@@ -73,8 +79,8 @@ export class TransactionWatch extends Keeper implements Snapshot {
   }
 
   /** For a library that sends changes only at the commit. */
-  holdsChangesIf(hasUnsentChanges: () => boolean): void {
-    this.#hasUnsentChanges = hasUnsentChanges;
+  delaysChanges(readUnsent: () => Use): void {
+    this.#readUnsent = readUnsent;
   }
 
   /** Other code will report a rollback that the library hides. */
@@ -92,6 +98,10 @@ export class TransactionWatch extends Keeper implements Snapshot {
     if (this.#uses !== undefined) this.#uses++;
   }
 
+  written(): void {
+    this.#writes++;
+  }
+
   /** Call this before the text is sent. Returns how it ends the transaction. Throws like `used`. */
   noteStatement(sql: string): 'commit' | 'rollback' | undefined {
     const dialect = this.#session?.dialect ?? 'postgres';
@@ -102,7 +112,9 @@ export class TransactionWatch extends Keeper implements Snapshot {
     if (kind === 'ending' && (this.#session || statements.length === 1))
       return statements.some((statement) => ROLLBACK.test(statement)) ? 'rollback' : 'commit';
     if (kind === 'unknown') this.#doubt();
-    return void this.used();
+    this.used();
+    if (statements.some((statement) => WRITE.test(statement))) this.written();
+    return undefined;
   }
 
   /**

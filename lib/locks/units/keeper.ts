@@ -3,6 +3,9 @@ export interface KeptWork {
   readonly isUndone: boolean;
 }
 
+/** `unused` and `written` are proven. A read is `unknown`, because it can call a function that writes. */
+export type Use = 'unused' | 'written' | 'unknown';
+
 /** Says whether a keeper reads the data as they were before a lock that is taken inside of it. */
 export interface Snapshot {
   /** Can become true later, if the database answers late. */
@@ -57,9 +60,9 @@ export class Keeper {
     else listener();
   }
 
-  /** Returns a function that tells later whether nothing has used the keeper since now. False proves nothing. */
-  watchUse(): () => boolean {
-    return () => false;
+  /** Returns a function that tells later what has happened to the keeper since now. */
+  watchUse(): () => Use {
+    return () => 'unknown';
   }
 
   /** Only for a keeper that can read from a snapshot. Never rejects. */

@@ -1,7 +1,7 @@
 import type { HeldLock } from '../holding/held-lock.js';
 import type { Completion } from '../holding/marked-release.js';
 import type { LockSettings } from '../lock.options.js';
-import type { Keeper } from './keeper.js';
+import type { Keeper, Use } from './keeper.js';
 import type { Keepers } from './keepers.js';
 import { PendingMarker, type KeptKeys } from './kept-keys.js';
 import type { LockScope } from './lock-scope.js';
@@ -9,7 +9,7 @@ import type { LockScope } from './lock-scope.js';
 /** Passes the lock and the completion marker of one call to its keepers, when its work has ended. */
 export class Keeping {
   readonly #around: readonly KeptKeys[];
-  readonly #isUnused: readonly (() => boolean)[];
+  readonly #readUses: readonly (() => Use)[];
   /** The keepers whose outcome decides about the marker. */
   readonly #deciders: Keeper[] = [];
   /** The locks that are left to keepers which would not notice their loss. */
@@ -23,7 +23,7 @@ export class Keeping {
     around: readonly KeptKeys[],
   ) {
     this.#around = around.filter(({ keeper }) => keeper.isOpen);
-    this.#isUnused = this.#around.map(({ keeper }) => keeper.watchUse());
+    this.#readUses = this.#around.map(({ keeper }) => keeper.watchUse());
   }
 
   /**
@@ -60,7 +60,8 @@ export class Keeping {
 
   #passToKeepersAround(locks: readonly HeldLock[]): void {
     const { scope, settings } = this;
-    const hasOnlyCommitted = scope.hasCommitted && this.#isUnused.every((isUnused) => isUnused());
+    const uses = scope.hasCommitted ? this.#readUses.map((readUse) => readUse()) : [];
+    const hasOnlyCommitted = scope.hasCommitted && uses.every((use) => use === 'unused');
     if (settings.mode === 'shared' || (scope.hasCommittedClaim && hasOnlyCommitted)) return;
     // A claim makes the next holder wait for the end of its keeper. But nothing takes a completion marker back.
     const claimed = scope.claimedIn?.isOpen && settings.once !== undefined ? scope.claimedIn : undefined;
@@ -68,7 +69,7 @@ export class Keeping {
     for (const kept of around) for (const lock of locks) kept.keep(lock, scope.group);
     if (around.some(({ keeper }) => keeper.isOpen)) this.#unconfirmed = locks;
     const innermost = around[0]?.keeper;
-    const isSavedElsewhere = !claimed && (scope.hasCommittedClaim || hasOnlyCommitted);
+    const isSavedElsewhere = !claimed && (hasOnlyCommitted || (scope.hasCommittedClaim && !uses.includes('written')));
     // Work that its caller doesn't await can end after the success of the keeper.
     if (innermost && !innermost.hasSucceeded && !isSavedElsewhere) this.#deciders.push(innermost);
   }

@@ -3,7 +3,7 @@ import type { Keeper, Snapshot } from './keeper.js';
 
 const OLD_SNAPSHOT =
   'that transaction reads from a snapshot, as under `REPEATABLE READ` and on MongoDB, so it can miss what the last holder has saved. ' +
-  'Take the lock first, and then begin the transaction. Or use `READ COMMITTED`, or call `claimFence` at the start of the method. ' +
+  'Take the lock first, and then begin the transaction. Or begin it with `READ COMMITTED`. ' +
   "If the method doesn't depend on what it reads, give it `allowOldSnapshot: true`. See docs/guarded-transactions.md#old-snapshots.";
 
 /**

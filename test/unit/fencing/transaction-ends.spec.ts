@@ -286,11 +286,13 @@ describe('A transaction of Sequelize', () => {
 
   it('counts each statement as a use, because a SELECT can write too', async () => {
     const tx = new Transaction();
-    const isUnused = (await watchOf(tx)).watchUse();
+    const readUse = (await watchOf(tx)).watchUse();
     await tx.connection.query('SAVEPOINT a');
-    expect(isUnused()).toBe(true);
+    expect(readUse()).toBe('unused');
     await tx.connection.query('SELECT book_seat(1)');
-    expect(isUnused()).toBe(false);
+    expect(readUse()).toBe('unknown');
+    await tx.connection.query('DELETE FROM seats');
+    expect(readUse()).toBe('written');
   });
 
   it('shows the savepoints of SQL Server', async () => {

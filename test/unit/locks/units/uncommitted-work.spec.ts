@@ -109,6 +109,19 @@ describe('Work with `once` in a transaction', () => {
     expect(warnings).toEqual(isDone ? [] : [expect.stringContaining('`await lock.complete()`')]);
   });
 
+  it.each([
+    ['INSERT INTO payments VALUES (1)', false],
+    ['SELECT balance FROM wallets', true],
+  ])('survives a rollback after a committed claim, unless it has written here: %s', async (sql, isDone) => {
+    const { call, locks, tx } = start();
+    await call([tx], 'a', once('pay'), async () => {
+      findScope()!.committed('a claim');
+      await tx.query(sql);
+    });
+    await tx.rollBack();
+    expect(await locks.isDone('a', 'pay')).toBe(isDone);
+  });
+
   it.each(['commit', 'rollBack'] as const)('logs nothing at a %s, if it has committed nothing else', async (end) => {
     const { call, tx, warnings } = start();
     await call([tx], 'a', once('pay'), () => tx.query('UPDATE wallets SET balance = 0'));
