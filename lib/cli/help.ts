@@ -19,7 +19,8 @@ const SECTIONS: readonly HelpSection[] = [
   {
     commands: ['jobs'],
     text: `  nestjs-fenced-lock jobs [<name>] [--json]
-  nestjs-fenced-lock jobs <name> [--json] (--check | --run | --forget | --pause | --resume)
+  nestjs-fenced-lock jobs <name> [--json] (--check | --forget | --pause | --resume)
+  nestjs-fenced-lock jobs <name> [--json] --run [--even-if-paused]
   nestjs-fenced-lock jobs <name> [--json] --retry [--at <time> [--if-incomplete]]
   nestjs-fenced-lock jobs <name> [--json] --retry --at <first>/<last> --if-incomplete
   nestjs-fenced-lock jobs <name> [--json] --resolve [--at <time>]`,
@@ -67,6 +68,7 @@ Lock store, as in forRoot():
   --check                exit with ${EXIT.needsAction} if this job needs a person, or is not found. Without a name,
                          it checks all jobs, and fails if it finds none.
   --run                  ask an instance to run this job now, for the latest time of its schedule.
+  --even-if-paused       with --run: run a paused job once. It stays paused.
   --retry                ask an instance to repeat the failed, lost or missed run of this job.
   --at <time>            with --retry: run this scheduled time instead, also if it is done or was
                          in a pause. Give it with its zone, such as 2027-01-01T03:00Z.

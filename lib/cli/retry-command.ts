@@ -11,16 +11,21 @@ import type { CliArguments } from './usage.js';
 import { hasOnlyUnknownTimes, outcomeOf } from '../jobs/record/past-runs.js';
 import { describeOmissions } from './answers/range-retries.js';
 
-export async function runNow(locks: LockManager, job: WatchedJob): Promise<Outcome> {
-  const result = await locks.runJob(job.name);
-  if (result === 'paused') return { ok: false, message: 'Nothing was requested, because this job is paused.' };
+export async function runNow(locks: LockManager, job: WatchedJob, evenIfPaused: boolean): Promise<Outcome> {
+  const result = await locks.runJob(job.name, { evenIfPaused });
+  if (result === 'paused')
+    return {
+      ok: false,
+      message: 'Nothing was requested, because this job is paused. To run it once, add --even-if-paused.',
+    };
   if (result === 'running')
     return { ok: false, message: 'Nothing was requested, because this job is already running.' };
   const start =
-    isUnattended(job) || !hasNextRun(job)
+    isUnattended(job) || (job.paused ? job.off : !hasNextRun(job))
       ? 'No instance runs this job at the moment, so the run starts only when one does.'
       : 'Within a minute, an instance that has the job starts it, or later if its key is busy.';
-  return { ok: true, message: `Requested. ${start} \`jobs\` shows the result.` };
+  const pause = job.paused ? ' The job stays paused.' : '';
+  return { ok: true, message: `Requested. ${start}${pause} \`jobs\` shows the result.` };
 }
 
 export async function retryRun(

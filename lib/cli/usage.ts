@@ -51,6 +51,7 @@ export interface CliArguments {
   readonly check: boolean;
   readonly forget: boolean;
   readonly run: boolean;
+  readonly evenIfPaused: boolean;
   readonly retry: boolean;
   readonly ifIncomplete: boolean;
   /** For `--retry`: the scheduled time. */
@@ -105,6 +106,7 @@ export const OPTIONS = {
   json: { ...FLAG, commands: ['ls', 'status', 'inspect', 'release', 'jobs'] },
   check: { ...FLAG, commands: ['jobs'] },
   run: { ...FLAG, commands: ['jobs'] },
+  'even-if-paused': { ...FLAG, commands: ['jobs'] },
   retry: { ...FLAG, commands: ['jobs'] },
   'if-incomplete': { ...FLAG, commands: ['jobs'] },
   at: { ...STRING, multiple: true, commands: ['jobs'] },
@@ -171,6 +173,7 @@ export function parseArguments(args: readonly string[]): CliArguments | undefine
     throw new UsageError('--at requires --retry or --resolve');
   if (values['if-incomplete'] && !(values.retry && values.at !== undefined))
     throw new UsageError('--if-incomplete requires --retry --at <time>');
+  if (values['even-if-paused'] && !values.run) throw new UsageError('--even-if-paused requires --run');
   if (new Set(values.at).size > 1) throw new UsageError('give --at once; for a range, use --at <first>/<last>');
   if (values.at !== undefined && more.length > 0)
     throw new UsageError(
@@ -207,6 +210,7 @@ export function parseArguments(args: readonly string[]): CliArguments | undefine
     yes: values.yes ?? false,
     check: values.check ?? false,
     run: values.run ?? false,
+    evenIfPaused: values['even-if-paused'] ?? false,
     retry: values.retry ?? false,
     ifIncomplete: values['if-incomplete'] ?? false,
     at,

@@ -14,6 +14,9 @@ const HANGING_PATIENCE_MS = 10_000;
 /** This exceeds each normal delay of a start, such as the wait for another schedule. */
 const START_PATIENCE_MS = 120_000;
 
+/** Starts an execution on this instance. The promise resolves at its end. */
+export type FireJob = (own: OwnJob, tick: TimedTick) => Promise<unknown> | undefined;
+
 /** Starts the executions that the planner asks for, and records it if a start that is due does not come. */
 export class JobStarter {
   /** For each job, the start that is due, and the monotonic time since which it has been late without a known reason. */
@@ -26,6 +29,7 @@ export class JobStarter {
     private readonly records: JobRecords,
     private readonly ownJobs: OwnJobs,
     private readonly stopped: AbortSignal,
+    private readonly fire: FireJob,
   ) {}
 
   /**
@@ -58,14 +62,14 @@ export class JobStarter {
     return this.context.runtime.clock.monotonic();
   }
 
-  #fire({ job, trigger }: OwnJob, start: TimedTick): void {
+  #fire(own: OwnJob, start: TimedTick): void {
     const { loop } = start.repeat ?? {};
     const execution = loop && `${loop.recordId} ${start.time} ${loop.execution}`;
     // While its first call waits for the store, the record can lack this execution, and the planner keeps asking for it.
     if (execution && this.#openLoops.has(execution)) return;
     // Another decorator may keep the tick from the method, and must not be called every few seconds.
-    this.ownJobs.activityOf(job).pausedUntil = this.#now + IDLE_CHECK_MS;
-    const ended = trigger.fire(start);
+    this.ownJobs.activityOf(own.job).pausedUntil = this.#now + IDLE_CHECK_MS;
+    const ended = this.fire(own, start);
     if (!execution) return;
     this.#openLoops.add(execution);
     void Promise.allSettled([ended]).then(() => this.#openLoops.delete(execution));

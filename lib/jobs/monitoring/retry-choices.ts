@@ -7,8 +7,9 @@ import type { ListedJob } from './job-overview.js';
 
 /* Which run an operator means. */
 
-export function isShownRequest({ status: { incomplete } }: ListedJob, time: number): boolean {
-  return incomplete?.requested === true && Number(incomplete.scheduledAt) === time;
+export function isShownRequest({ status: { incomplete, requested } }: ListedJob, time: number): boolean {
+  if (!incomplete) return Number(requested) === time;
+  return incomplete.requested === true && Number(incomplete.scheduledAt) === time;
 }
 
 /** Returns the run or the range that begins at this time. */

@@ -1,6 +1,7 @@
 import { toVariant } from '../job-identity.js';
 import type { MonitorContext } from './job-monitor.js';
-import type { OwnJob } from '../own-jobs.js';
+import type { Job } from '../job.js';
+import type { OwnJob, OwnJobs } from '../own-jobs.js';
 import { planJob } from '../planning/job-planner.js';
 import { isSameSchedule, recordIdOf, type JobRecord } from '../record/job-record.js';
 import { merge } from '../record/record-merge.js';
@@ -19,14 +20,7 @@ export async function simulateDowntime(
   downtimeMs: number,
 ): Promise<boolean> {
   const { records, inspector } = jobs;
-  const variant = caller === undefined ? undefined : toVariant(caller);
-  const method = [...jobs.ownJobs.calledMethods.values()].find((job) => job.name === name);
-  // Otherwise only its first call would reveal which job calls the method.
-  if (method && variant !== undefined) jobs.records.of({ ...method, variant });
-  await jobs.overview.readAll();
-  const own = jobs.ownJobs.all.find(
-    ({ job }) => job.name === name && (variant === undefined || job.variant === variant),
-  );
+  const own = await findOwnJob(jobs, name, caller);
   if (!own?.switch?.isOn) return false;
   records.change(own.job, (record, now) => withDowntime(record, own, now - downtimeMs, now));
   for (let previous: string | undefined; ;) {
@@ -38,9 +32,33 @@ export async function simulateDowntime(
     // The same attempt again means that it can't start, for example because the test holds the key.
     if (!start || attempt === previous) return true;
     previous = attempt;
-    await own.trigger.fire(start);
+    await jobs.fire(own, start);
     await jobs.loops.settled();
   }
+}
+
+/** @param name as `jobs()` shows it, or as it will after the first run of a loop */
+async function findOwnJob(jobs: JobParts, name: string, caller: string | undefined): Promise<OwnJob | undefined> {
+  const { records, overview, ownJobs } = jobs;
+  const listed = (await overview.readAll()).find(({ status }) => status.name === name);
+  if (listed && caller === undefined) return ownJobs.find(listed.id);
+  const variant = caller === undefined ? undefined : toVariant(caller);
+  const loop = findLoop(ownJobs, name, variant);
+  if (!loop)
+    return ownJobs.all.find(({ job }) => job.name === name && (variant === undefined || job.variant === variant));
+  // Otherwise only its first call would reveal which job calls the method.
+  const { id } = records.of(loop);
+  await overview.readAll();
+  return ownJobs.find(id);
+}
+
+/** Returns undefined unless the name and the variant fit exactly one method with `oncePerTick`, and one cron job. */
+function findLoop({ calledMethods, host }: OwnJobs, name: string, variant: string | undefined): Job | undefined {
+  const variants = variant === undefined ? (host?.listCallers() ?? []) : [variant];
+  const loops = [...calledMethods.values()]
+    .flatMap((method) => variants.map((each) => ({ ...method, variant: each })))
+    .filter((loop) => name === loop.name || name === `${loop.name} (${loop.variant})`);
+  return loops.length === 1 ? loops[0] : undefined;
 }
 
 function withDowntime(record: JobRecord, { schedule }: OwnJob, since: number, now: number): JobRecord {

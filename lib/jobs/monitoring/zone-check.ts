@@ -21,7 +21,8 @@ export async function refuseOtherZones({ context, history, records, ownJobs }: M
   if (methods.length === 0 && !mayHaveLoops) return;
   const read = (): Promise<unknown> =>
     mayHaveLoops ? records.load(undefined, { skipsArchive: true }) : records.read(methods.map(({ job }) => job));
-  if (!(await history.awaitRead(read))) return;
+  // The start of the application waits for this read, and must not wait for the end of an outage.
+  if (!(await history.awaitRead(read, { repeats: false }))) return;
 
   const toLoop = (job: KnownJob): { job: KnownJob; trigger: JobTrigger }[] => {
     const { id, kind, variant = '' } = job.record.label;

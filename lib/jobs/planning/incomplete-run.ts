@@ -84,8 +84,9 @@ export interface IncompleteRun {
    */
   readonly blockedBy?: 'hanging' | 'unscheduled' | 'unknown';
   /**
-   * An operator has asked for this time with `retryJob(name, { at })`. Until that run starts, `attempts` is 0, and
-   * `result` is `missed`, unless an earlier run for this time has failed or was lost.
+   * An operator has asked for this time with `runJob()` or `retryJob(name, { at })`. Until that run starts, `attempts` is
+   * 0, and `result` is `missed`, unless an earlier run for this time has failed or was lost. The request for a time that
+   * had no problem is incomplete only if it has not started after about a minute.
    */
   readonly requested?: true;
   /** The job has no `catchUp`, and the long run for which this time was skipped has succeeded. Nobody has to act. */
@@ -196,6 +197,13 @@ export function canRetry(record: JobRecord): boolean {
   return JOB_KINDS[record.label.kind].hasOneRun && findCurrentSchedule(record)?.text !== DATE_SCHEDULE;
 }
 
+/** Whether an operator can ask for a run for the latest time. For a loop, an instance must be able to find its cron job. */
+export function canRunNow(record: JobRecord): boolean {
+  const { kind, variant } = record.label;
+  if (!JOB_KINDS[kind].isLoop) return canRetry(record);
+  return variant !== undefined && hasCommonTimes(record, currentScheduleOf(record));
+}
+
 /** Only marks keep a loop from repeating its completed calls, and they are sure to last only as long as `catchUp`. */
 export function canRetryLoop(record: JobRecord, time: number, now: number): boolean {
   const current = findCurrentSchedule(record);
@@ -243,7 +251,9 @@ function findBlockedRangeRetryRun(record: JobRecord): IncompleteRun | undefined 
 function toUnstartedRetry(record: JobRecord, time: number): IncompleteRun {
   const outcome = outcomeOf(record, time);
   const result = outcome === 'failed' || outcome === 'lost' ? outcome : 'missed';
-  return { scheduledAt: new Date(time), requested: true, result, attempts: 0 };
+  // The run by hand of a loop leaves no marks, so a retry would repeat its completed calls.
+  const { isLoop } = JOB_KINDS[record.label.kind];
+  return { scheduledAt: new Date(time), requested: true, result, attempts: 0, ...(isLoop && { resolveOnly: true }) };
 }
 
 function isIncomplete(record: JobRecord, entry: TimeEntry, now: number): boolean {

@@ -12,10 +12,11 @@ import {
   recordIdOf,
   START_GRACE_MS,
   type JobRecord,
+  type RequestedRun,
 } from '../record/job-record.js';
 import { givenUpSpansOf, isDoneOrResolved } from '../record/past-runs.js';
 import { findOtherInCharge, findPredecessor } from '../record/schedule-states.js';
-import { findRequests, findRunningTimes } from '../record/requested-runs.js';
+import { findRequests, findRunningTimes, findStartableRequests } from '../record/requested-runs.js';
 import { findFailedRun, findOpenRangeRetries } from '../record/range-retries.js';
 import {
   asLost,
@@ -83,17 +84,18 @@ export function planJob(record: JobRecord, active: ActiveJob | undefined, now: n
   const settledBefore = Math.min(findSettledTime(record, entries, now), firstOwed?.time ?? Infinity);
   const earlierTimes = new Set(entries.map(({ time }) => time).filter((time) => time < settledBefore));
   const earlier = [...earlierTimes].flatMap((time) => toIncompleteRun(record, decidingEntry(entries, time), now) ?? []);
-  const [request] = findRequests(record, 'waiting');
+  const [request] = findStartableRequests(record);
   const mayBeRetried = (latest && awaitsOperator(record, latest, now)) || isBeingRepaired(record, now);
   const checks = [
     nextDueCheck(record, active),
     ...entries.map(({ aliveUntil = Infinity }) => aliveUntil),
     // One instance could not start the run, but another one still can until the grace period ends.
     ...record.times.map(({ time, executions }) => (executions === 0 ? time + START_GRACE_MS : Infinity)),
-    active && !isPaused(record) && (next || request || mayBeRetried) ? now + URGENT_CHECK_MS : Infinity,
+    active && (request || (!isPaused(record) && (next || mayBeRetried))) ? now + URGENT_CHECK_MS : Infinity,
     (next && retryTimeOf(next)) ?? Infinity,
   ];
-  const start = active && !isPaused(record) ? findStart(record, active, now) : undefined;
+  const start =
+    active && (isPaused(record) ? toRequestedRun(record, request, active.schedule) : findStart(record, active, now));
   const dueInRangeRetry = start?.repeat?.isInRangeRetry && { time: start.time, at: start.repeat.requestedAt! };
   return {
     start,
@@ -172,15 +174,24 @@ export function findStart(
   const repeat = entry && toRepeat(record, entry, schedule, now);
   if (repeat || !schedule.timeAfter) return repeat;
   const [request] = findRequests(record, 'waiting');
-  const run = request ?? findRangeRetryRun(record, schedule, now);
-  if (!run) return undefined;
-  const { time, requestedAt } = run;
-  return {
-    time,
-    nextTime: schedule.timeAfter(time),
-    schedule,
-    repeat: { reason: 'requested', afterToken: 0, requestedAt, ...(!request && { isInRangeRetry: true }) },
-  };
+  if (request) return toRequestedRun(record, request, schedule);
+  const run = toRequestedRun(record, findRangeRetryRun(record, schedule, now), schedule);
+  return run && { ...run, repeat: { ...run.repeat!, isInRangeRetry: true } };
+}
+
+function toRequestedRun(
+  record: JobRecord,
+  request: Pick<RequestedRun, 'time' | 'requestedAt'> | undefined,
+  schedule: JobSchedule,
+): TimedTick | undefined {
+  if (!request || !schedule.timeAfter) return undefined;
+  const { time, requestedAt } = request;
+  const tick = { time, nextTime: schedule.timeAfter(time), schedule };
+  const repeat = { reason: 'requested', afterToken: 0, requestedAt } as const;
+  if (!JOB_KINDS[record.label.kind].isLoop) return { ...tick, repeat };
+  // A loop has no key that would keep two of its runs apart.
+  if (findRunningTimes(record).length > 0) return undefined;
+  return { ...tick, repeat: { ...repeat, loop: { recordId: recordIdOf(record.label), execution: 0 } } };
 }
 
 /** Nothing is due while an execution runs, or during the pause after an error. */
@@ -210,6 +221,8 @@ function toRepeat(record: JobRecord, entry: TimeEntry, schedule: JobSchedule, no
   const loop = JOB_KINDS[record.label.kind].isLoop
     ? { recordId: recordIdOf(record.label), execution: lastExecutionOf(record, entry) + 1 }
     : undefined;
+  // The run by hand may complete the calls that are open.
+  if (loop && findRequests(record, 'running').length > 0) return undefined;
   // A request can be for a run of an earlier schedule, so the next time of the current one does not limit it.
   if (reason === 'requested' && !loop) return { time, nextTime, schedule, repeat: { reason, afterToken } };
   // After a pause, the time can still be the latest one, although the marks of its calls have expired.

@@ -86,6 +86,10 @@ export interface RequestedRun {
   readonly holder?: string | undefined;
   /** The run must not start if a completion of its time is stored. */
   readonly ifIncomplete?: boolean | undefined;
+  /** A pause does not hold the run back. */
+  readonly evenIfPaused?: boolean | undefined;
+  /** As in `MethodEntry`. */
+  readonly isInDoubt?: boolean | undefined;
 }
 
 export const MOST_RANGE_RETRIES = 10;

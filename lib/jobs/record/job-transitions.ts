@@ -268,6 +268,18 @@ export function forgotten(record: JobRecord, now: number): JobRecord {
   return merge(record, [{ forgottenAt }], now);
 }
 
+/** The store has lost its latest data, which can have had the end of each execution that still runs in this copy. */
+export function withRunsInDoubt(record: JobRecord): JobRecord {
+  return {
+    ...record,
+    // The later `at` replaces the entry in the copies of instances that have not seen the loss.
+    times: record.times.map((entry) =>
+      entry.type === 'method' && entry.state === 'running' ? { ...entry, isInDoubt: true, at: entry.at + 1 } : entry,
+    ),
+    requests: record.requests?.map((each) => (each.state === 'running' ? { ...each, isInDoubt: true } : each)),
+  };
+}
+
 /**
  * The store has lost the record, so the job counts as new. `catchUp` still repeats a run that has begun. Another instance
  * may have completed a time that was waiting, and a loop has lost the marks of its completed calls.

@@ -91,6 +91,7 @@ export function toEntrySpans(record: JobRecord, entries: readonly TimeEntry[], k
 /** A failure counts also after a further execution was interrupted, because it has left the marks of its time. */
 function resultOf(open: readonly TimeEntry[]): Outcome {
   if (open.some(({ state }) => state === 'running')) return 'unknown';
+  if (open.every((entry) => entry.type === 'method' && entry.state === 'lost' && entry.isInDoubt)) return 'unknown';
   if (open.every((entry) => entry.type === 'call' && entry.cause === 'busy')) return 'unknown';
   if (open.some(hasFailure)) return 'failed';
   if (open.some(({ executions }) => executions > 0)) return 'lost';
@@ -100,13 +101,14 @@ function resultOf(open: readonly TimeEntry[]): Outcome {
 export function findRequestSpans(record: JobRecord): OutcomeSpan[] {
   const { requests = [], outcomes } = record;
   const current = findCurrentSchedule(record);
-  return requests.flatMap(({ time, state }): OutcomeSpan[] => {
+  return requests.flatMap(({ time, state, isInDoubt }): OutcomeSpan[] => {
     if (state === 'done' || state === 'resolved') return [{ ...spanAt(time), outcome: state }];
     if (state !== 'failed' && state !== 'lost') return [];
     const known = outcomes?.spans.find((span) => contains(span, spanAt(time)));
     const schedule = known?.schedule ?? (current && scheduleIdOf(current));
+    const outcome = state === 'lost' && isInDoubt ? 'unknown' : state;
     // A request has its own warning.
-    return [{ ...spanAt(time), outcome: state, schedule, count: 1, isNamed: true }];
+    return [{ ...spanAt(time), outcome, schedule, count: 1, isNamed: true }];
   });
 }
 

@@ -170,6 +170,7 @@ function hasOpenPart({ label, outcomes }: JobRecord, entries: readonly TimeEntry
 }
 
 function openOutcomeOf(record: JobRecord, time: number): Outcome {
+  if (isLastRunInDoubt(record, time)) return 'unknown';
   const hasEntry = record.times.some((entry) => entry.time === time);
   // A request and the ledger can outlast the stored outcome of their time.
   const spans = [...findOutcomes(record), ...findRequestSpans(record), ...givenUpSpansOf(record).map(toOutcomeSpan)];
@@ -185,6 +186,13 @@ function openOutcomeOf(record: JobRecord, time: number): Outcome {
   // No instance has come to this time yet, as during a downtime or a pause, or its run has not ended.
   const isAhead = time >= nextAt && record.schedules.every(({ lastRun = 0 }) => lastRun < time);
   return isAhead || hasEntry ? 'missed' : 'unknown';
+}
+
+/** The stored outcome of an earlier failure must not hide that a later run may have completed the time. */
+function isLastRunInDoubt({ times, requests = [] }: JobRecord, time: number): boolean {
+  const entries = times.filter((entry) => entry.type === 'method');
+  const last = [...entries, ...requests].findLast((run) => run.time === time && run.state !== 'waiting');
+  return last?.state === 'lost' && last.isInDoubt === true;
 }
 
 /** A summary includes completed times. */

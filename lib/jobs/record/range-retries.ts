@@ -124,7 +124,7 @@ export function isMissedDuringRangeRetry({ rangeRetries, times }: JobRecord, ent
 /** A run of a range retry has its lock. It never waits in the record, so two instances can't both ask for it. */
 export function rangeRetryRunStarted(record: JobRecord, execution: Execution, now: number): JobRecord {
   const { time } = execution;
-  const next = requested(withRoomFor(record, time, now), time, now, true);
+  const next = requested(withRoomFor(record, time, now), time, now, { ifIncomplete: true });
   const startedAt = Math.max(now, record.rangeRetries?.at(-1)?.requestedAt ?? 0);
   return requestStarted(next, findRequest(next, time)!, execution, startedAt);
 }

@@ -167,7 +167,13 @@ function mergeRequests(
   scopes: Scopes,
 ): RequestedRun[] | undefined {
   if (copies.length === 0) return undefined;
-  const rankOf = ({ requestedAt, state }: RequestedRun): number[] => [requestedAt, REQUEST_STATES.indexOf(state)];
+  // A copy lacks a flag if its writer has not learned that fact, or is a release that does not know the field.
+  const rankOf = ({ requestedAt, state, evenIfPaused = false, isInDoubt = false }: RequestedRun): number[] => [
+    requestedAt,
+    REQUEST_STATES.indexOf(state),
+    Number(evenIfPaused),
+    Number(isInDoubt),
+  ];
   return groupBy(copies, ({ time }) => String(time))
     .map((same) => highest(same, rankOf)!)
     .map((request) => (isAnswered(request, times, outcomes, scopes) ? { ...request, state: 'done' as const } : request))

@@ -1,13 +1,20 @@
-import { MOST_REQUESTS, nextStamp, type JobRecord, type RequestedRun } from './job-record.js';
+import { isInPause, isPaused, MOST_REQUESTS, nextStamp, type JobRecord, type RequestedRun } from './job-record.js';
 import type { Execution } from './job-transitions.js';
 import { outcomeOf } from './past-runs.js';
 import { merge } from './record-merge.js';
 
+export type RequestTerms = Pick<RequestedRun, 'ifIncomplete' | 'evenIfPaused'>;
+
 /** An operator has asked for a run for this time. That replaces an earlier request for it. */
-export function requested(record: JobRecord, time: number, now: number, ifIncomplete = false): JobRecord {
+export function requested(record: JobRecord, time: number, now: number, terms: RequestTerms = {}): JobRecord {
   const requestedAt = Math.max(nextStamp(record, now), (record.requests?.at(-1)?.requestedAt ?? 0) + 1);
   const request: RequestedRun = { time, requestedAt, state: 'waiting', at: requestedAt, token: 0 };
-  return withRequest(record, ifIncomplete ? { ...request, ifIncomplete } : request, now);
+  const { ifIncomplete, evenIfPaused } = terms;
+  return withRequest(
+    record,
+    { ...request, ...(ifIncomplete && { ifIncomplete }), ...(evenIfPaused && { evenIfPaused }) },
+    now,
+  );
 }
 
 export function requestStarted(record: JobRecord, request: RequestedRun, execution: Execution, now: number): JobRecord {
@@ -31,6 +38,19 @@ export function findRequest({ requests }: JobRecord, time: number): RequestedRun
 
 export function findRequests({ requests = [] }: JobRecord, state: RequestedRun['state']): RequestedRun[] {
   return requests.filter((request) => request.state === state);
+}
+
+/** Returns the waiting requests that no pause holds back, oldest first. */
+export function findStartableRequests(record: JobRecord): RequestedRun[] {
+  return findRequests(record, 'waiting').filter(({ evenIfPaused }) => evenIfPaused || !isPaused(record));
+}
+
+/** Whether the request waits for a time that the job does not owe, so that it is no sign of a problem. */
+export function isWaitingExtraRun(record: JobRecord, { time, state }: RequestedRun): boolean {
+  if (state !== 'waiting') return false;
+  const outcome = outcomeOf(record, time);
+  // The times of a pause get their outcome only at its end.
+  return outcome === 'missed' ? isInPause(record, time) : ['done', 'resolved', 'paused', 'unknown'].includes(outcome);
 }
 
 /** Returns the times whose regular or requested run has not ended. */

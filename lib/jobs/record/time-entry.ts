@@ -59,6 +59,8 @@ export interface MethodEntry extends ExecutionBase {
   readonly holder?: string | undefined;
   /** An execution has failed and left the marks of this time, so the marks don't show whether a later execution has succeeded. */
   readonly hasFailed?: boolean | undefined;
+  /** The store has lost data since the start, perhaps with the end of this execution. So a free key does not prove a loss. */
+  readonly isInDoubt?: boolean | undefined;
 }
 
 /** The latest execution of a loop, which all instances share. It holds no lock, so it renews `aliveUntil`. */

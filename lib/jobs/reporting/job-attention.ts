@@ -3,8 +3,6 @@ import { CHECK_ROUND_MS, isFrequent, OVERDUE_GRACE_MS } from '../schedule/job-pe
 import { canRetry, hasCatchUp, hasUnreachedCalls, isOutOfAttempts, latestEntry } from '../planning/incomplete-run.js';
 import { countSuspiciousInterruptions } from '../planning/restarting-run.js';
 import { currentScheduleOf, isPaused, isSuspended, type JobRecord } from '../record/job-record.js';
-import { outcomeOf } from '../record/past-runs.js';
-import { findRequest } from '../record/requested-runs.js';
 import { findRunningSince } from '../record/run-durations.js';
 import { retryTimeOf } from '../record/time-entry.js';
 import { isUnattended, overdueTimeOf, type JobStatus } from './job-status.js';
@@ -63,7 +61,7 @@ export function toAttention(record: JobRecord, status: JobStatus, hasJob: boolea
   const { isLoop } = JOB_KINDS[record.label.kind];
   const openTime = Number(incomplete?.scheduledAt);
   const interruptions = incomplete?.retry === 'catchUp' ? countSuspiciousInterruptions(record, openTime) : undefined;
-  const isStuck = interruptions !== undefined || !(healsItself || isNewExtraRun(record, openTime, now));
+  const isStuck = interruptions !== undefined || !healsItself;
   const isNamed = (key: string | undefined): boolean =>
     runs.some((run) => key && run.key === key && run.result !== 'done' && Number(run.scheduledAt) === openTime);
   return {
@@ -93,13 +91,6 @@ export function isResuming({ record, paused, off }: ReportedJob): boolean {
 
 export function hasNextRun(job: ReportedJob): boolean {
   return job.nextAt !== undefined || isResuming(job);
-}
-
-/** A request for a time that had no problem is none either, until each instance can have read it. */
-function isNewExtraRun(record: JobRecord, time: number, now: number): boolean {
-  const request = findRequest(record, time);
-  const isNew = request?.state === 'waiting' && now < request.at + CHECK_ROUND_MS;
-  return isNew && ['done', 'resolved', 'paused', 'unknown'].includes(outcomeOf(record, time));
 }
 
 /** The next time of a schedule does not move on during a pause. */

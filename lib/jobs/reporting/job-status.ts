@@ -14,6 +14,7 @@ import {
   type RecordedSchedule,
 } from '../record/job-record.js';
 import { isResolved } from '../record/past-runs.js';
+import { findRequests, isWaitingExtraRun } from '../record/requested-runs.js';
 import { findObstacleOfRangeRetry, findRangeRetriesUnderWay } from '../record/range-retries.js';
 import { findRunningSince, longestDurationOf } from '../record/run-durations.js';
 import { readStoredSchedule } from '../schedule/stored-schedule.js';
@@ -43,6 +44,11 @@ export interface HangingRun {
  */
 export type RunJobResult = 'started' | 'requested' | 'running' | 'paused';
 
+export interface RunJobOptions {
+  /** Runs the job once although it is paused, for example to check a repair. It stays paused. Default: false. */
+  readonly evenIfPaused?: boolean;
+}
+
 /** One run of a scheduled job. */
 export interface JobRun {
   /** `lost`: the lock was lost during the run, for example because the process was killed, or a shutdown has interrupted the run. */
@@ -59,6 +65,8 @@ export interface JobRun {
   readonly error?: string;
   /** The first line of its message, shortened, and with secrets hidden as in the log. */
   readonly errorMessage?: string;
+  /** The class and the `code` of the innermost `cause` of that error, as in `DatabaseError 23505`. Never has its message. */
+  readonly errorCause?: string;
   /** Counts the runs for one scheduled time, from 1. Only with `catchUp`, and after `retryJob()`. */
   readonly attempt?: number;
   /** An operator has started the run, with `runJob()` or with the retry of a range or of an earlier time. */
@@ -95,6 +103,8 @@ export interface JobStatus {
    * about ten later ones have replaced it. Most of them cause no alert. Undefined if there are none.
    */
   readonly notDone?: readonly NotDoneRange[];
+  /** The scheduled time of the first run that waits for its start after `runJob()` or the retry of an earlier time. */
+  readonly requested?: Date;
   /** The ranges whose retry with `until` is under way, oldest first. Undefined if there are none. */
   readonly retrying?: readonly { readonly first: Date; readonly last: Date }[];
   /**
@@ -143,7 +153,8 @@ export function toStatus(name: string, { record, events, now }: JobState): JobSt
   // Metrics and warnings need this without the history.
   const success = record.success ?? events.findLast(({ type }) => type === 'done');
   const givenUp = findGivenUpRuns(record, now);
-  const recent = findRecentProblem(record, now);
+  const recent = findRecentProblem(withoutNewExtraRuns(record, now), now);
+  const [request] = findRequests(record, 'waiting');
   // A range includes its first run until the retry of that run has succeeded.
   const oldest = givenUp.find(({ scheduledAt }) => Number(scheduledAt) !== Number(recent?.scheduledAt));
   const incomplete = recent && !recent.retry ? recent : (oldest ?? findRestartingRun(record, now) ?? recent);
@@ -165,6 +176,7 @@ export function toStatus(name: string, { record, events, now }: JobState): JobSt
     ...(incomplete ? { incomplete } : {}),
     ...(givenUp.length > 0 ? { givenUp } : {}),
     ...(notDone.length > 0 ? { notDone } : {}),
+    ...(request ? { requested: new Date(request.time) } : {}),
     ...(retrying.length > 0 ? { retrying } : {}),
     ...(hanging ? { hanging } : {}),
     ...(isLatestResolved ? { resolved: true } : {}),
@@ -174,6 +186,14 @@ export function toStatus(name: string, { record, events, now }: JobState): JobSt
     runs: runs.map(toRun).reverse(),
     missed: findMissedTimes(record, events),
   };
+}
+
+/** A request for a time that had no problem is none either, until each instance can have read it. */
+function withoutNewExtraRuns(record: JobRecord, now: number): JobRecord {
+  const requests = record.requests?.filter(
+    (each) => now >= each.at + CHECK_ROUND_MS || !isWaitingExtraRun(record, each),
+  );
+  return { ...record, requests };
 }
 
 /** Returns the problem of the latest scheduled time, or else that of a time that an operator has asked for. */
@@ -244,6 +264,7 @@ function toRun({ type, run, mode }: RunEvent): JobRun {
     ...(durationMs === undefined ? {} : { durationMs }),
     ...(error === undefined ? {} : { error }),
     ...(errorMessage ? { errorMessage } : {}),
+    ...(run.cause ? { errorCause: run.cause } : {}),
     ...(attempt === undefined ? {} : { attempt }),
     ...(run.nextTime === undefined ? {} : { byHand: true }),
     ...(transferred ? { transferred } : {}),

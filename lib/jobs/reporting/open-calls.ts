@@ -39,8 +39,8 @@ export function findOpenCalls(
 
   const isOpen = (run: JobRun): boolean => {
     const isLatest = calls.find(({ key }) => key === run.key) === run;
-    // A crash leaves no entry in the record, but an error does.
-    if (run.result !== 'failed' || entries.length === 0) return isLatest && isCertain(run);
+    // A crash and a run by hand leave no entry in the record, but the error of a regular call does.
+    if (run.result !== 'failed' || run.byHand || entries.length === 0) return isLatest && isCertain(run);
     const entry = callEntries.find(({ key }) => key === run.key);
     if (!entry) return hasUnnamed && isLatest && isCertain(run);
     // In the first execution, a later success with the key of an open entry was other work.

@@ -2,7 +2,7 @@ import { spanOf, type IncompleteRun } from '../planning/incomplete-run.js';
 import { findTime } from '../record/job-record.js';
 import { hasUnknownTimes, outcomeOf } from '../record/past-runs.js';
 import { findRangeRetriesUnderWay, findRemainingSpans, hasRetryableRuns } from '../record/range-retries.js';
-import { findRequest, isFailedExtraRun } from '../record/requested-runs.js';
+import { findRequest, findStartableRequests, isFailedExtraRun } from '../record/requested-runs.js';
 import { contains, within, type Span } from '../record/span.js';
 import { hasNextRun, type ReportedJob, type WatchedJob } from './job-attention.js';
 import { isUnattended, type JobRun } from './job-status.js';
@@ -72,6 +72,11 @@ export function situationOfTimes(
   return canRetry ? 'replaced schedule' : 'resolve only';
 }
 
+/** Whether a pause holds back what the job would start next. */
+export function waitsForResume({ paused, record }: ReportedJob): boolean {
+  return paused !== undefined && !(record && findStartableRequests(record).length > 0);
+}
+
 /** Whether the retry of a range is going to start the incomplete run. */
 export function isInRetriedRange({ record, incomplete }: ReportedJob): boolean {
   if (!record || !incomplete) return false;
@@ -84,10 +89,10 @@ export function isInRetriedRange({ record, incomplete }: ReportedJob): boolean {
 /** Whether the store may have lost a completion of the incomplete run, so that `--if-incomplete` refuses it. */
 export function isUnknown({ record, incomplete, isLoop }: ReportedJob): boolean {
   if (isLoop) return false;
-  const { scheduledAt, range, requested, resolveOnly } = incomplete!;
-  return (
-    record !== undefined && !range && !requested && !resolveOnly && outcomeOf(record, Number(scheduledAt)) === 'unknown'
-  );
+  const { scheduledAt, range, requested, attempts, resolveOnly } = incomplete!;
+  const isUnstartedRequest = requested && attempts === 0;
+  if (!record || range || isUnstartedRequest || resolveOnly) return false;
+  return outcomeOf(record, Number(scheduledAt)) === 'unknown';
 }
 
 /** `catchUp` starts an interrupted loop again at once, although a call has failed. */

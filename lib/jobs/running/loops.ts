@@ -1,17 +1,32 @@
 import { JOB_KINDS } from '../job-kind.js';
-import { loopVariantOf, type Job, type SchedulerScope } from '../job.js';
+import { loopVariantOf, type Job, type Repeat, type SchedulerScope, type TimedTick } from '../job.js';
+import type { OwnJob } from '../own-jobs.js';
 import { recordIdOf } from '../record/job-record.js';
 import { Loop, type SharedByLoops } from './loop.js';
+import { RequestedLoop } from './requested-loop.js';
 import { describeSharedCaller } from './run-messages.js';
-import { isFromMonitor, type RunContext } from './run-steps.js';
+import { isFromMonitor, isRequestedLoop, type RunContext } from './run-steps.js';
 
 /** The loops of this instance. A cron job has one for each method with `oncePerTick` that it calls. */
 export class Loops {
   /** The loops of each tick, by the ids of their records. */
   readonly #loops = new WeakMap<SchedulerScope, Map<string, Loop>>();
   readonly #shared: SharedByLoops = { updates: new Set(), loggedTimes: new Map() };
+  readonly #requested = new WeakMap<Repeat, RequestedLoop>();
 
   constructor(private readonly jobs: RunContext) {}
+
+  /** Runs the cron job of a loop because an operator has asked for it. Never rejects. */
+  runRequested(own: OwnJob, tick: TimedTick): Promise<void> {
+    const loop = new RequestedLoop(this.jobs, own, tick);
+    this.#requested.set(tick.repeat!, loop);
+    return loop.run();
+  }
+
+  /** Returns undefined if the operator has asked for another method that the same cron job calls. */
+  findRequested(job: Job, repeat: Repeat): RequestedLoop | undefined {
+    return repeat.loop?.recordId === recordIdOf(job) ? this.#requested.get(repeat) : undefined;
+  }
 
   /** Begins the loops that the code of this tick is known to have. Otherwise, a loop begins with its first call. */
   ticked(scope: SchedulerScope): void {
@@ -19,6 +34,7 @@ export class Loops {
     const variant = loopVariantOf(scope.tick);
     // With `waitForCompletion`, the scheduler has ticks for which it calls no code.
     if (time === undefined || variant === undefined || isFalseStart || !scope.ended) return;
+    if (isRequestedLoop(repeat)) return;
     for (const { job } of this.jobs.ownJobs.withAnyOf([variant])) {
       const isDue = !repeat || repeat.loop?.recordId === recordIdOf(job);
       if (JOB_KINDS[job.kind].isLoop && job.variant === variant && isDue) this.#loopOf(job, scope);

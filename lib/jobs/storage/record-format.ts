@@ -73,6 +73,7 @@ const ITEMS = {
     backlog: optional(isTime),
     firstKey: optional(isText),
     startedAt: optional(isTime),
+    isInDoubt: isFlag,
   } satisfies Fields<StoredEntry>,
   decision: {
     kind: (value) => value === 'retry' || value === 'resolved',
@@ -105,6 +106,8 @@ const ITEMS = {
     key: optional(isText),
     holder: optional(isText),
     ifIncomplete: isFlag,
+    evenIfPaused: isFlag,
+    isInDoubt: isFlag,
   } satisfies Fields<RequestedRun>,
   series: {
     first: isTime,

@@ -34,6 +34,7 @@ export function fromStoredEntry(stored: StoredEntry, kind: JobKind): TimeEntry {
     firstKey,
     holder,
     hasFailed,
+    isInDoubt,
     isCall,
     mark,
     cause,
@@ -44,5 +45,5 @@ export function fromStoredEntry(stored: StoredEntry, kind: JobKind): TimeEntry {
   if (isCall) return { ...base, type: 'call', state: state as CallEntry['state'], token, key, mark, cause, retryAt };
   if (state === 'missed' || state === 'skipped') return { ...base, type: 'unstarted', state, executions: 0, cause };
   if (JOB_KINDS[kind].isLoop) return { ...base, type: 'loop', state, handovers, retryAt, startedAt };
-  return { ...base, type: 'method', state, handovers, token, key, firstKey, holder, hasFailed, retryAt };
+  return { ...base, type: 'method', state, handovers, token, key, firstKey, holder, hasFailed, isInDoubt, retryAt };
 }

@@ -101,6 +101,24 @@ describe.each([ArchivingStore, MemoryStore])('A rolling deploy of jobs in simula
     expect(eventLogs.length > 0).toBe(store.logArchive === undefined);
   });
 
+  it.each([
+    { kind: 'job', start: startJob, run: [0] },
+    { kind: 'loop', start: startLoop, run: ['a', 'b'] },
+  ])('runs a $kind by hand once beside the last release, also in a pause', async ({ start, run }) => {
+    await start('old', { schedule: MONTHLY });
+    await start('new', { schedule: MONTHLY });
+    await pass(MINUTE_MS);
+    await operator('new').runJob(JOB);
+    await pass(3 * MINUTE_MS);
+    await operator('old').pauseJob(JOB);
+    await operator('new').runJob(JOB, { evenIfPaused: true });
+    await pass(3 * MINUTE_MS);
+    await operator('old').resumeJob(JOB);
+    await pass(3 * MINUTE_MS);
+    await expectNothingOpen();
+    expect([started, world.lines]).toEqual([[...run, ...run, ...run], []]);
+  });
+
   it('knows each completed time and the failed one if the versions take turns', async () => {
     failing = [2];
     const job = { options: { retryFor: 0 } };

@@ -88,6 +88,41 @@ describe('After the store has lost its data', () => {
     },
   );
 
+  it.each(['a scheduled run', 'a run by hand'])('%s that has ended unseen is unknown, and not lost', async (kind) => {
+    const runner = await world.start(billing(MONTHLY));
+    const isByHand = kind === 'a run by hand';
+    await (isByHand ? pass(2000) : passUntil(DUE, 1000));
+    if (isByHand) await runner.app.get(LockManager).runJob(NAME);
+    await pass(100);
+    const witnesses = [await world.start(billing(MONTHLY)), await world.start(billing(MONTHLY))];
+    await pass(3000);
+    runner.crash();
+    flush();
+    // The second witness reads only what the first one has written back.
+    witnesses[1]!.store.fail('readLogs', 'reject');
+    await pass(3500);
+    witnesses[1]!.store.heal();
+    await pass(120_000);
+    const at = isByHand ? new Date('2029-12-01T03:00Z') : DUE;
+    expect(await readResults()).toEqual(['unknown']);
+    await expect(world.operator.retryJob(NAME, { at, ifIncomplete: true })).rejects.toThrow('it is unknown');
+  });
+
+  it('the retry of a failed run that has ended unseen is not repeated with `ifIncomplete`', async () => {
+    const bill = () => (starts.push(0) === 1 ? Promise.reject(new Error('Declined')) : sleep(RUN_MS));
+    const start = () => world.start(jobClass(NAME, [Cron(MONTHLY, UTC), WithLock('billing')], bill));
+    const runner = await start();
+    await passUntil(DUE, 70_000);
+    await runner.app.get(LockManager).retryJob(NAME);
+    await pass(100);
+    await start();
+    await pass(3000);
+    runner.crash();
+    flush();
+    await pass(120_000);
+    await expect(world.operator.retryJob(NAME, { at: DUE, ifIncomplete: true })).rejects.toThrow('it is unknown');
+  });
+
   it('a quarantine does not delay the record, and the run is repeated at its end', async () => {
     const runner = await world.start(billing(MONTHLY, { catchUp: '1h' }));
     await passUntil(DUE, 1000);

@@ -148,6 +148,67 @@ describe('runJob', () => {
     expect(starts).toEqual([DUE]);
   });
 
+  it('calls no run missed while its request waits, and moves the last success', async () => {
+    const locks = await afterRegularRun();
+    holdKey(5000);
+    await pass(100);
+    await locks.runJob(NAME);
+    const [waiting] = await world.operator.jobs();
+    expect([waiting!.incomplete, waiting!.requested]).toEqual([undefined, DUE]);
+    expect(await command('--check')).toMatchObject({ code: EXIT.ok, said: expect.stringContaining(' requested ') });
+    await pass(10_000);
+    const [done] = await world.operator.jobs();
+    expect([done!.requested, starts]).toEqual([undefined, [DUE, DUE]]);
+    expect(Number(done!.lastSuccess)).toBeGreaterThan(Number(waiting!.lastSuccess));
+  });
+
+  it('does not move the last success with the retry of an earlier time', async () => {
+    const locks = await afterRegularRun();
+    const [before] = await locks.jobs();
+    await locks.retryJob(NAME, { at: LAST_MONTH });
+    await pass(10_000);
+    expect([starts, (await locks.jobs())[0]!.lastSuccess]).toEqual([[DUE, LAST_MONTH], before!.lastSuccess]);
+  });
+
+  it('can be withdrawn while it waits', async () => {
+    await afterRegularRun();
+    await world.operator.runJob(NAME);
+    expect(await world.operator.resolveJob(NAME)).toBe(true);
+    await pass(130_000);
+    expect(starts).toEqual([DUE]);
+  });
+
+  it('runs a paused job once with `evenIfPaused`, and leaves other requests waiting', async () => {
+    const locks = await afterRegularRun({}, failOnce);
+    await locks.pauseJob(NAME);
+    await locks.retryJob(NAME, { at: LAST_MONTH });
+    expect(await locks.runJob(NAME, { evenIfPaused: true })).toBe('started');
+    await pass(130_000);
+    const [job] = await locks.jobs();
+    expect([starts, job!.notDone, job!.paused]).toEqual([[DUE, DUE], undefined, expect.anything()]);
+    await locks.resumeJob(NAME);
+    await pass(130_000);
+    expect(starts).toEqual([DUE, DUE, LAST_MONTH]);
+  });
+
+  it('runs the latest time of a pause with --even-if-paused, and no later one', async () => {
+    await start();
+    await pass(3000);
+    await world.operator.pauseJob(NAME);
+    await passUntil(DUE, 10_000);
+    expect(await command('--run', '--even-if-paused')).toEqual({
+      code: EXIT.ok,
+      said: expect.stringMatching(/Within a minute.*stays paused/),
+    });
+    expect(await incomplete()).toBeUndefined();
+    await pass(130_000);
+    await world.operator.resumeJob(NAME);
+    await pass(130_000);
+    expect([starts, await incomplete()]).toEqual([[DUE], undefined]);
+    expect(() => parseArguments(['jobs', NAME, '--even-if-paused'])).toThrow('requires --run');
+    await expect(world.operator.runJob(NAME, { evenIfPaused: 'no' as never })).rejects.toThrow('true or false');
+  });
+
   it('refuses an unknown name, and a job without scheduled times', async () => {
     await world.start(jobClass('Jobs.poll', [Interval(5000), WithLock('poll')], () => undefined));
     await pass(6000);

@@ -24,6 +24,12 @@ export function describeProblem(job: ReportedJob, flags: string): string | undef
   return `No run of ${subject} is ${isUnknown(job) ? 'known to be ' : ''}completed for ${time}: ${details}`;
 }
 
+/** A request that is the incomplete run has its report in `describeProblem`. */
+export function describeWaitingRequest({ name, schedule, requested, incomplete }: JobStatus): string | undefined {
+  if (!requested || Number(requested) === Number(incomplete?.scheduledAt)) return undefined;
+  return `A run of ${name} (${schedule}) for ${formatTime(requested)} is waiting: an operator has asked for it.`;
+}
+
 /** Lists the runs that were given up, except for the one that `describeProblem` explains. */
 export function describeOtherGivenUpRuns({
   name,

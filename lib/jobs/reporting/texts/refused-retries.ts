@@ -34,11 +34,11 @@ const UNKNOWN_RETRY =
   'it is unknown whether a run has completed this time. It is too old, its schedule was off or not deployed yet, or the lock store has lost data or could not record runs. Look at your own data. If the work is not done, ask again without `--if-incomplete` or `ifIncomplete`.';
 
 export const REFUSED_RUN =
-  'only a `@Cron` method with an expression, and without its own `once` or `oncePerTick`, can be started in this way. Call the method yourself.';
+  'a job with an interval or a date, or a `@Cron` method with its own `once` or `oncePerTick: false`, cannot be started in this way. Call the method yourself.';
 
 export function describeRefusedRetry({ isLoop }: Attention): string {
   const rule = isLoop
-    ? 'a loop can be repeated only for its latest scheduled time, and within the `catchUp` that it had then. Otherwise, the marks of its completed calls may have expired.'
+    ? 'a loop can be repeated only for its latest scheduled time, within the `catchUp` that it had then, and before any run by hand. Otherwise, the marks of its completed calls may have expired, or may not exist.'
     : 'only a `@Cron` method with an expression, and without its own `once` or `oncePerTick`, can be repeated.';
   return `${rule} Do the work in another way, and mark the run as resolved.`;
 }

@@ -72,6 +72,18 @@ describe('An instance with a job without `timeZone`', () => {
     },
   );
 
+  it('starts without a delay while the store is down', async () => {
+    const store = new FaultyStore(world.memory);
+    store.fail('readLogs', 'reject');
+    const startedAt = Date.now();
+    // No fake time passes, so a start that waits for a timer never ends.
+    await world.start(
+      jobClass('Billing.bill', [Cron(DAILY), WithLock('billing')], () => runs++),
+      { store },
+    );
+    expect([Date.now() - startedAt, store.calls.readLogs]).toEqual([0, 1]);
+  });
+
   it('starts if its zone has replaced the stored one', async () => {
     await (await startIn('Asia/Tokyo', Cron(DAILY))).stop();
     const moved = await startIn('UTC', Cron(DAILY, { timeZone: 'UTC' }));

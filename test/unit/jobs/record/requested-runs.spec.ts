@@ -70,7 +70,7 @@ describe('A request for an earlier time', () => {
 
   it('with `ifIncomplete` ends when the completion of its time is stored', () => {
     const outcomes = { keptFrom: 0, spans: [{ ...spanAt(T - DAY), outcome: 'done' }] } as const;
-    const job = requested(after([]), T - DAY, NOW, true);
+    const job = requested(after([]), T - DAY, NOW, { ifIncomplete: true });
     expect(merge(job, [{ outcomes }], NOW).requests).toMatchObject([{ state: 'done' }]);
   });
 

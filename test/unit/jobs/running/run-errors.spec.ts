@@ -48,6 +48,35 @@ describe('The history of a failed run', () => {
     expect(entry).toContain(`"key":"${KEY}"`);
   });
 
+  const wrap = (cause: unknown) => new Error('Failed query', { cause });
+  const circle = new RangeError('Secret');
+  circle.cause = circle;
+
+  it.each([
+    [
+      'the innermost one',
+      wrap(wrap(Object.assign(new PaymentError('Secret'), { code: '23505' }))),
+      'PaymentError 23505',
+    ],
+    ['a number', wrap(Object.assign(new Error('Secret'), { code: 11000 })), 'Error 11000'],
+    ['no code', wrap(new TypeError('Secret')), 'TypeError'],
+    ['a sentence as its code', wrap({ code: 'Secret of a customer' }), 'Object'],
+    ['a circle', wrap(circle), 'RangeError'],
+    ['a text', wrap('Secret'), undefined],
+    ['none', new Error('Failed query'), undefined],
+  ])('has the class and the code of a cause, but not its message: %s', async (_, thrown, errorCause) => {
+    const job = await failWith(thrown);
+    expect([job.runs[0]!.errorMessage, job.runs[0]!.errorCause]).toEqual(['Failed query', errorCause]);
+    const shown = errorCause ? `Failed query (cause: ${errorCause})` : 'Failed query';
+    expect([toJobRow(job, '').errorMessage, formatRuns(job)]).toEqual([shown, expect.stringContaining(shown)]);
+    expect([...(await world.memory.readLogs()).values()].join()).not.toContain('Secret');
+  });
+
+  it('keeps the cause beside a long message', async () => {
+    const [run] = (await failWith(new Error('"'.repeat(1000), { cause: { code: 'ECONNREFUSED' } }))).runs;
+    expect(run!.errorCause).toBe('Object ECONNREFUSED');
+  });
+
   it('is shown by the command line and the dashboard, but not by the health check', async () => {
     const job = await failWith(new Error('Declined \u001b[2J'));
     const earlier = { ...job.runs[0]!, result: 'done', error: '', errorMessage: '' } as const;

@@ -317,7 +317,8 @@ describe('A request for an earlier time', () => {
     await startTwo();
     for (const count of [1, 2]) {
       expect(await request(at)).toBe(true);
-      expect((await status()).incomplete).toMatchObject({ scheduledAt: at, retry: 'requested', requested: true });
+      const { requested, incomplete } = await status();
+      expect([requested, incomplete]).toEqual([at, undefined]);
       await pass(130_000);
       expect(started).toEqual([DUE, ...Array<Date>(count).fill(at)]);
     }
@@ -370,9 +371,12 @@ describe('A request for an earlier time', () => {
     expect((await status()).incomplete).toMatchObject({ scheduledAt: DUE, result: 'failed', retry: 'requested' });
   });
 
-  it('calls a time without any run missed until its retry starts', async () => {
+  it('calls a time without any run missed if its retry does not start within a minute', async () => {
     await startTwo();
+    await world.operator.pauseJob(NAME);
     await request();
+    expect((await status()).incomplete).toBeUndefined();
+    await pass(70_000);
     expect((await status()).incomplete).toMatchObject({ scheduledAt: LAST_MONTH, result: 'missed' });
   });
 
