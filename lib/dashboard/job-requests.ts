@@ -24,7 +24,7 @@ export function recordRequest(
     case 'resolve':
       return locks.resolveJob(name, new Date(request.scheduledAt));
     case 'run':
-      return locks.runJob(name);
+      return locks.runJob(name, { evenIfPaused: request.evenIfPaused === true });
     case 'forget':
       return locks.forgetJob(name);
     case 'pause':

@@ -1,11 +1,15 @@
+import { canRunNow } from '../jobs/planning/incomplete-run.js';
+import { findStartableRequests } from '../jobs/record/requested-runs.js';
+import { findRunningSince } from '../jobs/record/run-durations.js';
+import { describeErrorOf } from '../jobs/reporting/texts/run-errors.js';
 import { hasNextRun, type ReportedJob } from '../jobs/reporting/job-attention.js';
 import type { NotDoneRange } from '../jobs/reporting/not-done.js';
 import { explainIncomplete } from '../jobs/reporting/texts/incomplete-runs.js';
 import { describeHangingRun, describeOtherGivenUpRuns } from '../jobs/reporting/texts/job-report.js';
 import { describeRange } from '../jobs/reporting/texts/incomplete-runs.js';
 import { explainOverdue } from '../jobs/reporting/texts/overdue-jobs.js';
-import { situationOfRun, type RunSituation } from '../jobs/reporting/run-situation.js';
-import { isUnattended } from '../jobs/reporting/job-status.js';
+import { findRun, situationOfRun, waitsForResume, type RunSituation } from '../jobs/reporting/run-situation.js';
+import { isUnattended, type JobRun } from '../jobs/reporting/job-status.js';
 import { MAX_LOG_ENTRIES } from '../stores/support/shared-logs.js';
 import { summarizeProblem } from './problem-summary.js';
 import type { JobRow, NotDoneRow } from './protocol.js';
@@ -19,18 +23,22 @@ export function toJobRow(job: ReportedJob, commandFlags: string): JobRow {
   const { name, schedule, overdue, incomplete, hanging, paused, nextAt, lastSuccess, notDone, runs, missed } = job;
   const advisedAction = findAdvisedAction(job);
   const summary = summarizeProblem(job);
-  const hasRetry = incomplete?.retry === 'requested' || Boolean(job.retrying?.length);
+  const hasRetry = waitsForResume(job) && (incomplete?.retry === 'requested' || Boolean(job.requested ?? job.retrying));
+  const activity = findActivity(job);
+  const errorMessage = findErrorMessage(job);
   const zone = job.record && findCurrentSchedule(job.record)?.zone;
   return {
     name,
     schedule,
     ...(zone && { zone }),
     ...(job.isLoop && { isLoop: true }),
-    ...(job.canRetry && { canRun: true }),
+    ...(job.record && canRunNow(job.record) && { canRun: true }),
+    ...(activity && { activity }),
     ...(nextAt ? { nextAt: nextAt.getTime() } : {}),
     ...(lastSuccess ? { lastSuccess: lastSuccess.getTime() } : {}),
     ...(paused && { paused: { by: paused.by, since: paused.since.getTime(), ...(hasRetry && { hasRetry }) } }),
     ...(summary && { summary }),
+    ...(errorMessage && { errorMessage }),
     ...(overdue ? { overdue: explainOverdue(job, commandFlags) } : {}),
     ...(hanging && { hanging: describeHangingRun(job)! }),
     ...(incomplete && {
@@ -50,9 +58,9 @@ export function toJobRow(job: ReportedJob, commandFlags: string): JobRow {
     ...(advisedAction && { advisedAction }),
     ...(notDone && { notDone: notDone.map((range) => toNotDoneRow(range, job)) }),
     // The store keeps this many entries for each result, so some of the earlier runs are missing.
-    // But the later calls of a loop must not hide those that have a problem.
+    // But later runs and calls must not hide those that have a problem.
     runs: runs
-      .filter(({ key, result }, index) => index < MAX_LOG_ENTRIES || (key !== undefined && result !== 'done'))
+      .filter((run, index) => index < MAX_LOG_ENTRIES || isOpenProblem(run, job))
       .map(({ scheduledAt, startedAt, ...run }) => ({
         ...run,
         ...(scheduledAt && { scheduledAt: scheduledAt.getTime() }),
@@ -65,6 +73,24 @@ export function toJobRow(job: ReportedJob, commandFlags: string): JobRow {
       ...(until ? { until: until.getTime() } : {}),
     })),
   };
+}
+
+function findActivity({ record }: ReportedJob): JobRow['activity'] {
+  if (!record) return undefined;
+  if (findRunningSince(record) !== undefined) return 'running';
+  return findStartableRequests(record).length > 0 ? 'requested' : undefined;
+}
+
+function findErrorMessage(job: ReportedJob): string | undefined {
+  const { hanging, incomplete, runs } = job;
+  const run = incomplete ? findRun(job, incomplete) : runs[0];
+  return run && !hanging ? describeErrorOf(run) : undefined;
+}
+
+function isOpenProblem({ key, result, scheduledAt }: JobRun, { notDone = [] }: ReportedJob): boolean {
+  const time = Number(scheduledAt);
+  const isNotDone = notDone.some(({ first, last }) => Number(first) <= time && time <= Number(last));
+  return result !== 'done' && (key !== undefined || isNotDone);
 }
 
 function toNotDoneRow(range: NotDoneRange, job: ReportedJob): NotDoneRow {

@@ -15,7 +15,8 @@ export class JobTable {
     const rows = new Map(jobs.map((row) => [row.name, { row, json: JSON.stringify(row) }]));
     const names = new Set([...this.#rows.keys(), ...rows.keys()]);
     const changed = [...names].filter((name) => rows.get(name)?.json !== this.#rows.get(name)?.json);
-    if (changed.length === 0) return false;
+    // The first list replaces that of an earlier process, also if it is empty.
+    if (changed.length === 0 && this.version > 0) return false;
     this.#rows = rows;
     this.#changes = [...this.#changes, changed].slice(-MAX_VERSIONS);
     this.version++;

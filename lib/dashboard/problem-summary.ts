@@ -3,7 +3,7 @@ import { formatSpacedDuration } from '../common/format-duration.js';
 import type { IncompleteRun } from '../jobs/planning/incomplete-run.js';
 import { describeRuns } from '../jobs/reporting/texts/incomplete-runs.js';
 import type { ReportedJob } from '../jobs/reporting/job-attention.js';
-import { isInRetriedRange, isUnknown } from '../jobs/reporting/run-situation.js';
+import { isInRetriedRange, isUnknown, waitsForResume } from '../jobs/reporting/run-situation.js';
 import { isUnattended, type JobRun } from '../jobs/reporting/job-status.js';
 
 const RESULTS: Readonly<Record<IncompleteRun['result'], string>> = {
@@ -58,7 +58,7 @@ function describeRun({ runs, isLoop, interruptions }: ReportedJob, incomplete: I
 function describeOutlook(job: ReportedJob, { blockedBy, retry, otherSchedule }: IncompleteRun): string {
   if (blockedBy) return `, and ${OBSTACLES[blockedBy]}`;
   if (isUnattended(job)) return ', and no instance with this job has been running since';
-  if (job.paused && (retry || isInRetriedRange(job))) return ', and its retry waits for “Resume”';
+  if (waitsForResume(job) && (retry || isInRetriedRange(job))) return ', and its retry waits for “Resume”';
   if (isInRetriedRange(job)) return ', and a retry is under way';
   if (retry) return ', and is waiting for an instance to start it';
   if (otherSchedule) return `, but a run of another schedule (${otherSchedule}) may cover the same work`;

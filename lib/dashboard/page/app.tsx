@@ -1,8 +1,9 @@
 import { useEffect, useLayoutEffect, useMemo, useReducer, useRef, useState } from 'preact/hooks';
 import { PAGE_FIELDS_QUERY, type LockRow } from '../protocol.js';
+import { IsConnected } from './action-button.js';
 import { useAnnouncer, type Announcer } from './announcements.js';
 import { ContentionCard } from './contention-card.js';
-import { applyUpdate, findLosses, INITIAL_STATE } from './dashboard-state.js';
+import { applyUpdate, findLosses, hasOutdatedJobs, INITIAL_STATE } from './dashboard-state.js';
 import { useFocusRecovery } from './focus-recovery.js';
 import { formatDateTime, formatLossReason, formatProcess } from './format.js';
 import { holdsOf, toHeldKeys } from './held-key.js';
@@ -57,31 +58,25 @@ export function App({ path }: { readonly path: string }) {
 
   function close(): void {
     setOpened(undefined);
-    activeRow.current?.focus();
+    // After a release, the table can be empty.
+    (activeRow.current ?? document.getElementById('search'))?.focus();
   }
 
-  function onReleaseDialogClosed(outcome: string | undefined): void {
+  function onReleaseDialogClosed(isDone: boolean): void {
     setLockToRelease(undefined);
-    if (outcome === undefined) return;
     // The button that opened the dialog is gone with the lock.
-    details.current?.focus({ preventScroll: true });
-    announcer.announce(outcome);
-  }
-
-  function onJobDialogClosed(outcome: string | undefined): void {
-    setJobChange(undefined);
-    if (outcome !== undefined) announcer.announce(outcome);
+    if (isDone) details.current?.focus({ preventScroll: true });
   }
 
   return (
-    <>
+    <IsConnected value={!isOutdated}>
       <PageHeader state={state} connection={connection} seenAt={seenAt} />
       <main class={isOutdated ? 'outdated' : undefined}>
-        <Tiles state={state} seenAt={seenAt} lossCount={losses.length} isOutdated={isOutdated} />
+        <Tiles state={state} keys={keys} seenAt={seenAt} lossCount={losses.length} isOutdated={isOutdated} />
         <JobsCard
           jobs={state.jobs}
           now={now}
-          isOutdated={isOutdated}
+          isOutdated={isOutdated || hasOutdatedJobs(state)}
           lateBefore={state.jobsLateBefore}
           onRequest={state.server?.release ? setJobChange : undefined}
         />
@@ -128,11 +123,19 @@ export function App({ path }: { readonly path: string }) {
           {...jobChange}
           job={state.jobs.find(({ name }) => name === jobChange.request.name)}
           url={`${path}/jobs`}
-          onClose={onJobDialogClosed}
+          onClose={() => setJobChange(undefined)}
+          announcer={announcer}
         />
       )}
-      {lockToRelease && <ReleaseDialog lock={lockToRelease} url={`${path}/release`} onClose={onReleaseDialogClosed} />}
-    </>
+      {lockToRelease && (
+        <ReleaseDialog
+          lock={lockToRelease}
+          url={`${path}/release`}
+          onClose={onReleaseDialogClosed}
+          announcer={announcer}
+        />
+      )}
+    </IsConnected>
   );
 }
 

@@ -66,6 +66,11 @@ export function applyUpdate(state: DashboardState, update: Update, localNow: num
   };
 }
 
+/** Whether the server has not read the jobs yet, as after a restart, or can't read them any more. */
+export function hasOutdatedJobs({ jobsError, jobsLateBefore }: DashboardState): boolean {
+  return jobsError !== undefined || jobsLateBefore === 0;
+}
+
 function updateJobs(known: readonly JobRow[], { changedJobs, removedJobs = [] }: Update): readonly JobRow[] {
   if (!changedJobs) return known;
   const jobs = new Map([...known, ...changedJobs].map((job) => [job.name, job]));

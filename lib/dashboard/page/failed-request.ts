@@ -11,7 +11,8 @@ const MAX_LENGTH = 300;
 
 /** Returns the end of a sentence. A guard, a CSRF check or a proxy can have refused the request for its own reason. */
 export async function explainFailure(response: Response, reasons: StatusReasons): Promise<string> {
-  const { status } = response;
+  const { status, type } = response;
+  if (type === 'opaqueredirect') return 'the server has redirected it, perhaps because you are not signed in';
   const answer = `the server responded with ${status}`;
   const message = (await readMessage(response).catch(() => '')).trim().replace(/\.$/, '');
   if (message === '' || DEFAULT_MESSAGE.test(message)) return reasons[status] ?? REASONS[status] ?? answer;

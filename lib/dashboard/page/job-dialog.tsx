@@ -1,5 +1,5 @@
 import type { JobRequest, JobRow } from '../protocol.js';
-import { ConfirmDialog } from './confirm-dialog.js';
+import { ConfirmDialog, type ConfirmDialogProps } from './confirm-dialog.js';
 
 const TEXTS = {
   run: {
@@ -48,6 +48,8 @@ const RETRY_STARTS = 'The retry starts when an instance with this job is running
 const RETRY_WAITS = 'The job is paused, so the retry waits for “Resume”.';
 const RETRY_OF_METHOD = 'The job must itself skip what is done already.';
 const RETRY_OF_LOOP = 'This oncePerTick job skips its completed calls.';
+const RUN_OF_LOOP = 'This oncePerTick job makes all its calls, also the completed ones.';
+const RUN_IN_PAUSE = 'It runs once, and stays paused.';
 
 /** A request that waits for its confirmation. */
 export interface JobChange {
@@ -56,15 +58,13 @@ export interface JobChange {
   readonly runs: string | undefined;
 }
 
-export interface JobDialogProps extends JobChange {
+export interface JobDialogProps extends JobChange, Pick<ConfirmDialogProps, 'url' | 'announcer' | 'onClose'> {
   /** Undefined if the job is forgotten meanwhile. */
   readonly job: JobRow | undefined;
-  readonly url: string;
-  readonly onClose: (outcome?: string) => void;
 }
 
 /** Repeats or resolves runs of a job, or runs, pauses, resumes or forgets the job, after a confirmation. */
-export function JobDialog({ request, runs, job, url, onClose }: JobDialogProps) {
+export function JobDialog({ request, runs, job, ...dialog }: JobDialogProps) {
   const { name } = request;
   const kind = request.action === 'retry' && 'first' in request ? 'retryAll' : request.action;
   const { action, effect, outcome } = TEXTS[kind];
@@ -80,9 +80,9 @@ export function JobDialog({ request, runs, job, url, onClose }: JobDialogProps) 
   };
   return (
     <ConfirmDialog
-      url={url}
+      {...dialog}
       action={action}
-      onClose={onClose}
+      subject={`The request “${action}” for ${name}`}
       title={`${action}?`}
       body={request}
       progress="Sending …"
@@ -93,6 +93,8 @@ export function JobDialog({ request, runs, job, url, onClose }: JobDialogProps) 
       {runs ? 'In the job' : 'The job'} <b>{name}</b>
       {runs && `, ${runs}`} {effect}.{isRetry && ` ${job?.isLoop ? RETRY_OF_LOOP : RETRY_OF_METHOD}`}
       {isRetry && job?.paused && ` ${RETRY_WAITS}`}
+      {kind === 'run' && job?.isLoop && ` ${RUN_OF_LOOP}`}
+      {'evenIfPaused' in request && ` ${RUN_IN_PAUSE}`}
     </ConfirmDialog>
   );
 }

@@ -1,6 +1,7 @@
 import type { RefObject } from 'preact';
 import { formatSpacedDuration } from '../../common/format-duration.js';
 import { holdId, type LockRow, type PastHold } from '../protocol.js';
+import { ActionButton } from './action-button.js';
 import { formatCount, formatDateTime, formatEnd, formatProcess, formatTime } from './format.js';
 import type { HeldKey } from './held-key.js';
 import { describeCondition, describeKind } from './lock-columns.js';
@@ -139,8 +140,8 @@ interface ReleaseButtonProps {
 
 function ReleaseButton({ id, lock, onRelease }: ReleaseButtonProps) {
   return (
-    <button type="button" id={id} class="danger release" onClick={() => onRelease(lock)}>
+    <ActionButton id={id} class="danger release" onClick={() => onRelease(lock)}>
       Release by force …
-    </button>
+    </ActionButton>
   );
 }

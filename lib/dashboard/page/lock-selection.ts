@@ -9,7 +9,7 @@ export type LockFilter = 'all' | 'late' | 'waited' | 'own';
 
 /** Which locks the table shows, and in which order. */
 export interface LockSelection {
-  /** A part of the key or of a holder as the page shows it, in any case. */
+  /** A part of the key, of a slot or of a holder as the page shows it, in any case. */
   readonly query: string;
   readonly filter: LockFilter;
   readonly sortedBy: LockColumn;
@@ -31,7 +31,8 @@ export function selectKeys(
   };
   const text = query.trim().toLowerCase();
   const contains = (value: string): boolean => value.toLowerCase().includes(text);
-  const matches = ({ key, locks }: HeldKey): boolean => contains(key) || locks.map(formatProcess).some(contains);
+  const matches = ({ locks }: HeldKey): boolean =>
+    locks.some((lock) => contains(lock.key) || contains(formatProcess(lock)));
   const direction = isDescending ? -1 : 1;
   return [...keys]
     .filter((held) => filters[filter](held) && matches(held))

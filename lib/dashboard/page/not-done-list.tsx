@@ -1,4 +1,5 @@
 import type { NotDoneRow } from '../protocol.js';
+import { ActionButton } from './action-button.js';
 import { formatDateTime } from './format.js';
 import type { JobChange } from './job-dialog.js';
 import './not-done-list.css';
@@ -53,9 +54,9 @@ function RangeActions({ name, range, onRequest }: RangeActionsProps) {
   const retryAll: JobChange = { request: { action: 'retry', name, first, last }, runs: description };
   const resolve: JobChange = { request: { action: 'resolve', name, first, last }, runs: description };
   const button = (title: string, change: JobChange) => (
-    <button type="button" aria-label={`${title}: ${change.runs}`} onClick={() => onRequest(change)}>
+    <ActionButton aria-label={`${title}: ${change.runs}`} onClick={() => onRequest(change)}>
       {title} …
-    </button>
+    </ActionButton>
   );
   return (
     <div class="range-actions">

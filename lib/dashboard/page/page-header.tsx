@@ -1,5 +1,5 @@
 import type { FailoverState, StoreHealth } from '../../stores/lock-store.js';
-import { conditionOf, INITIAL_STATE, type DashboardState } from './dashboard-state.js';
+import { conditionOf, hasOutdatedJobs, INITIAL_STATE, type DashboardState } from './dashboard-state.js';
 import { formatCount, formatProcess, formatTime } from './format.js';
 import { problemOf } from './job-problem.js';
 import type { ConnectionStatus } from './update-stream.js';
@@ -32,7 +32,8 @@ export function PageHeader({ state: known, connection, seenAt }: PageHeaderProps
   const { server, health, readError, readAt } = state;
   const failoverState = health?.failoverState;
   const storeStatus = health && storeStatusOf(health);
-  const pausedCount = state.jobs.filter(({ paused }) => paused).length;
+  const jobs = hasOutdatedJobs(state) ? [] : state.jobs;
+  const pausedCount = jobs.filter(({ paused }) => paused).length;
   return (
     <>
       <header class="top">
@@ -57,7 +58,7 @@ export function PageHeader({ state: known, connection, seenAt }: PageHeaderProps
               {FAILOVER_STATES[failoverState]}
             </span>
           )}
-          {describeJobProblems(state).map((text) => (
+          {describeJobProblems(jobs).map((text) => (
             <span key={text} class="pill down">
               {text}
             </span>
@@ -103,7 +104,7 @@ function storeStatusOf({ status, failoverState = 'REDIS', nodes }: StoreHealth):
 }
 
 /** Returns one text for each kind of problem, so that the header stays short with many jobs. */
-function describeJobProblems({ jobs }: DashboardState): string[] {
+function describeJobProblems(jobs: DashboardState['jobs']): string[] {
   const problems = new Set(jobs.flatMap((job) => problemOf(job) ?? []));
   return [...problems].map((problem) => {
     const names = jobs.filter((job) => problemOf(job) === problem).map(({ name }) => name);

@@ -1,5 +1,6 @@
 import type { LockRow } from '../protocol.js';
-import { ConfirmDialog } from './confirm-dialog.js';
+import { semaphoreOf } from '../../common/lock-key.js';
+import { ConfirmDialog, type ConfirmDialogProps } from './confirm-dialog.js';
 import { formatProcess } from './format.js';
 
 const OUTCOMES: Readonly<Record<string, string>> = {
@@ -13,27 +14,26 @@ const FAILURES: Readonly<Record<number, string>> = {
   501: 'this store cannot release the locks of other processes',
 };
 
-export interface ReleaseDialogProps {
+export interface ReleaseDialogProps extends Pick<ConfirmDialogProps, 'url' | 'announcer' | 'onClose'> {
   readonly lock: LockRow;
-  /** The address that releases locks. */
-  readonly url: string;
-  /** Called when the dialog is closed, with the outcome if there is one. */
-  readonly onClose: (outcome?: string) => void;
 }
 
 /** Releases the lock of another process after a confirmation. */
-export function ReleaseDialog({ lock, url, onClose }: ReleaseDialogProps) {
+export function ReleaseDialog({ lock, ...dialog }: ReleaseDialogProps) {
+  const isSlot = lock.slots !== undefined;
+  // The first slot has the key of the semaphore itself.
+  const name = isSlot ? `One slot of ${semaphoreOf(lock.key)}` : lock.key;
   return (
     <ConfirmDialog
-      url={url}
-      onClose={onClose}
-      title="Release this lock by force?"
+      {...dialog}
+      title={`Release this ${isSlot ? 'slot' : 'lock'} by force?`}
+      subject={`The release of ${lock.key}`}
       action="Release"
       body={{ key: lock.key, holderId: lock.holderId }}
       progress="Releasing …"
       failure="Not released"
       reasons={FAILURES}
-      describe={(outcome) => `${lock.key} ${OUTCOMES[outcome] ?? outcome}.`}
+      describe={(outcome) => `${name} ${OUTCOMES[outcome] ?? outcome}.`}
     >
       <b id="confirm-key">{lock.key}</b> is held by <b id="confirm-holder">{formatProcess(lock)}</b>. That process
       learns about the release at its next renewal, or when its ttl ends if it does not renew. Until it stops, two

@@ -1,9 +1,12 @@
-import { conditionOf, type DashboardState } from './dashboard-state.js';
+import { conditionOf, hasOutdatedJobs, type DashboardState } from './dashboard-state.js';
+import { waitersOf, type HeldKey } from './held-key.js';
 import { hasProblem } from './job-problem.js';
 import './tiles.css';
 
 export interface TilesProps {
   readonly state: DashboardState;
+  /** The rows of the table. A semaphore counts once. */
+  readonly keys: ReadonlyMap<string, HeldKey>;
   readonly seenAt: number;
   readonly lossCount: number;
   readonly isOutdated: boolean;
@@ -12,21 +15,28 @@ export interface TilesProps {
 const UNKNOWN = '–';
 
 /** The most important numbers. */
-export function Tiles({ state: { locks, truncated, jobs }, seenAt, lossCount, isOutdated }: TilesProps) {
-  const all = [...locks.values()];
-  const waiters = all.flatMap((lock) => lock.waiters ?? []);
-  const lateCount = all.filter((lock) => conditionOf(lock, seenAt) !== 'well').length;
+export function Tiles({ state, keys, seenAt, lossCount, isOutdated }: TilesProps) {
+  const { truncated, jobs } = state;
+  const all = [...keys.values()];
+  const waiters = all.flatMap((held) => waitersOf(held) ?? []);
+  const lateCount = all.filter(({ locks }) => locks.some((lock) => conditionOf(lock, seenAt) !== 'well')).length;
   // Some stores don't count waiting processes. Then 0 would be wrong.
   const isWaitingUnknown = waiters.length === 0 && all.length > 0;
   const waitingCount = waiters.reduce((sum, count) => sum + count, 0);
   const problemCount = jobs.filter(hasProblem).length;
   const format = (count: number, suffix = ''): string => (isOutdated ? UNKNOWN : count.toLocaleString('en') + suffix);
+  const formatJobs = (count: number): string => (hasOutdatedJobs(state) ? UNKNOWN : format(count));
   return (
     <dl class={`tiles ${jobs.length > 0 ? 'with-jobs' : ''}`}>
       {jobs.length > 0 && (
         <>
-          <Tile id="jobs" title="Jobs" value={format(jobs.length)} />
-          <Tile id="problems" title="Jobs with a problem" value={format(problemCount)} isAlarm={problemCount > 0} />
+          <Tile id="jobs" title="Jobs" value={formatJobs(jobs.length)} />
+          <Tile
+            id="problems"
+            title="Jobs with a problem"
+            value={formatJobs(problemCount)}
+            isAlarm={problemCount > 0 && !hasOutdatedJobs(state)}
+          />
         </>
       )}
       <Tile id="held" title="Locks held" value={format(all.length, truncated ? '+' : '')} />

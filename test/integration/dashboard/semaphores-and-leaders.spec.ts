@@ -24,12 +24,22 @@ describe('The dashboard', () => {
     await dashboard.rowSays('thumbnails', '2 of 3 slots');
     await dashboard.rowSays('thumbnails', '2 processes');
     await dashboard.counts('1 lock');
+    expect(await dashboard.tile('held')).toBe(1);
 
     await dashboard.open('thumbnails');
     const slot = dashboard.detail.locator('.slot', { hasText: pods[1].holder });
     const key = (await slot.getByRole('heading').textContent())!.replace('Slot ', '');
+    await dashboard.search.fill('no such key');
+    await dashboard.counts('0 of 1 lock');
+    const keys = (await dashboard.detail.locator('.slot h3').allTextContents()).map((text) =>
+      text.replace('Slot ', ''),
+    );
+    await dashboard.search.fill(keys.find((each) => each.includes('#slot-'))!);
+    await dashboard.counts('1 lock');
+    await dashboard.search.clear();
     await slot.getByRole('button', { name: 'Release by force' }).click();
     await dashboard.dialog.getByRole('button', { name: 'Release' }).click();
+    await dashboard.page.locator('#notice').getByText('One slot of thumbnails was released.').waitFor();
     expect(await pods[1].lost(key)).toBe('taken');
     await dashboard.rowSays('thumbnails', '1 of 3 slots');
     await dashboard.rowSays('thumbnails', pods[0].holder);

@@ -19,6 +19,11 @@ describe('JobTable', () => {
     expect(table.changesSince(table.version, true)).toEqual({});
   });
 
+  it('sends its first list also if that is empty, because the page can have the jobs of an earlier process', () => {
+    const table = new JobTable();
+    expect([table.update([]), table.update([]), table.changesSince(0, true)]).toEqual([true, false, { jobs: [] }]);
+  });
+
   it('returns all jobs to a viewer that is far behind, or that has not asked for changes', () => {
     const table = new JobTable();
     for (let nextAt = 1; nextAt <= 20; nextAt++) table.update([row('a'), row('b', nextAt)]);

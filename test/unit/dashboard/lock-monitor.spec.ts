@@ -235,10 +235,10 @@ describe('LockMonitor', () => {
       canRun: true,
     };
     expect(sent()).toEqual([job]);
-    await world.runtime.advance(17_000);
-    // The run was due 8 s ago, but the last read came too early to see it.
+    await world.runtime.advance(11_000);
+    // The run was due 2 s ago, and can still start.
     expect(viewer.updates.at(-1)!.jobsLateBefore).toBeLessThan(job.nextAt);
-    await world.runtime.advance(63_000);
+    await world.runtime.advance(69_000);
     expect(viewer.updates.at(-1)!.jobsLateBefore).toBeGreaterThan(job.nextAt);
     const incomplete = {
       result: 'missed',

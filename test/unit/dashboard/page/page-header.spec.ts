@@ -13,7 +13,7 @@ function textOf(children: ComponentChildren): string {
 
 function render(health: NonNullable<DashboardState['health']>, state: Partial<DashboardState> = {}) {
   const { children } = PageHeader({
-    state: { ...INITIAL_STATE, health, ...state },
+    state: { ...INITIAL_STATE, jobsLateBefore: 1, health, ...state },
     connection: 'live',
     seenAt: 0,
   }).props;
