@@ -61,8 +61,9 @@ export function toJobRow(job: ReportedJob, commandFlags: string): JobRow {
     // But later runs and calls must not hide those that have a problem.
     runs: runs
       .filter((run, index) => index < MAX_LOG_ENTRIES || isOpenProblem(run, job))
-      .map(({ scheduledAt, startedAt, ...run }) => ({
+      .map(({ scheduledAt, startedAt, errorCause, ...run }) => ({
         ...run,
+        ...(errorCause && { errorMessage: describeErrorOf({ ...run, errorCause })! }),
         ...(scheduledAt && { scheduledAt: scheduledAt.getTime() }),
         startedAt: startedAt.getTime(),
       })),
