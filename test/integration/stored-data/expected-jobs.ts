@@ -139,8 +139,8 @@ export function jobsAfterMigration(contents: Contents): Summaries {
     jobs['Hourly.run'] = { runs: ['03:00 done by hand', '02:00 done by hand', ...hourly!.runs], lastSuccess: '04:00' };
   }
   if (contents.hasRunDetails) {
-    // Nor does a run by hand for a time that was done already.
-    jobs['ByHand.run'] = { runs: ['04:00 done by hand', ...jobs['ByHand.run']!.runs], lastSuccess: '04:00' };
+    // A run by hand for the latest time counts as a success, also if that time was done already.
+    jobs['ByHand.run'] = { runs: ['04:00 done by hand', ...jobs['ByHand.run']!.runs], lastSuccess: '04:50' };
   }
   if (contents.hasClaims) jobs['Regions.run (Late.tick)'] = { runs: [WEST, EAST], lastSuccess: '04:50' };
   return jobs;
