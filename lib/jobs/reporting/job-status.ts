@@ -44,6 +44,7 @@ export interface HangingRun {
  */
 export type RunJobResult = 'started' | 'requested' | 'running' | 'paused';
 
+/** The options of `LockManager.runJob()`. */
 export interface RunJobOptions {
   /** Runs the job once although it is paused, for example to check a repair. It stays paused. Default: false. */
   readonly evenIfPaused?: boolean;
