@@ -91,9 +91,9 @@ class PostgresJsGuard extends SqlGuard {
     this.gate.failure = { reason: 'rolled-back', cause };
   }
 
-  override async verify(): Promise<Failure | undefined> {
+  override async verify(mayCommit: boolean): Promise<Failure | undefined> {
     if (this.#isAbandoned) throw this.gate.failure?.cause;
-    return super.verify();
+    return super.verify(mayCommit);
   }
 
   /** A query starts when it is awaited, and postgres.js awaits an array that the callback returns. */

@@ -53,8 +53,11 @@ export interface Guard {
    * @param isWork whether the running code was started by the work
    */
   close(isWork: () => boolean): Promise<void>;
-  /** Returns undefined only if the marked transaction is still open, and can commit. */
-  verify(): Promise<Failure | undefined>;
+  /**
+   * Returns undefined only if the marked transaction is still open, and can commit.
+   * @param mayCommit whether all checks in the process have passed
+   */
+  verify(mayCommit: boolean): Promise<Failure | undefined>;
   /** Whether the guard has caused this error of the work, to keep it from ending the transaction. */
   hasCaused(error: unknown): boolean;
 }

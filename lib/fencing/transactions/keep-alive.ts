@@ -29,14 +29,14 @@ export function keepAlive({ timeoutMs, lock }: IdleLimit, send: () => Promise<un
   let cancel: () => void;
   let sending: Promise<void> | undefined;
   // Hooks of the library can need the async context of the request.
-  const sendInContext = AsyncResource.bind(send);
+  const context = new AsyncResource('GuardedTransaction');
   const sent = (): void => (sending = undefined);
   const plan = (): void => {
     cancel = realTime(systemRuntime).timers.start(() => {
       // Reading `held` would count as a check by the work, which a shutdown answers with the loss of the lock.
       if (lock?.loss || lock?.isReleased) return;
       // If the connection is broken, the next statement of the work reports it.
-      sending ??= sendInContext().then(sent, sent);
+      sending ??= context.runInAsyncScope(send).then(sent, sent);
       plan();
     }, timeoutMs / 3);
   };

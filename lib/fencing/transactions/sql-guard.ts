@@ -35,6 +35,11 @@ const CURSOR: Mark = {
 /** By the handle of the database, so that its server is asked only once. */
 const postgresVersions = new WeakMap<object, string>();
 
+/** Returns the statement that marks a transaction of this database, if it is known to be PostgreSQL. */
+export function knownMarkOf(handle: object): string | undefined {
+  return postgresVersions.get(handle)?.startsWith('PostgreSQL') ? CURSOR.set : undefined;
+}
+
 /** What a library contributes to the guard of one transaction. */
 export interface SqlGuardOptions {
   /** Sends the statements of the guard. */
@@ -49,6 +54,8 @@ export interface SqlGuardOptions {
   readonly sessionOfWork?: (tx: object) => SqlSession;
   /** Whether the last check has failed with this error because the work has called a method that ends the transaction. */
   isEndedByWork?(error: unknown): boolean;
+  /** The library has sent `knownMarkOf` with its `BEGIN`. The last check then also commits, in the same query. */
+  readonly isMarked?: boolean;
   /** The connection of the driver, which may have the status of the transaction. */
   readonly connection?: unknown;
   /** Whether the process can end if the server closes the connection. The transaction then gets no idle timeout. */
@@ -93,6 +100,7 @@ export class SqlGuard implements Guard {
   }
 
   async mark(): Promise<void> {
+    if (this.options.isMarked) return void (this.#mark = CURSOR);
     await this.setMark();
     // This checks the main patch by its effect, whichever member the driver uses.
     this.options.patches?.require(this.gate.hasSeenStatement);
@@ -108,11 +116,13 @@ export class SqlGuard implements Guard {
     await Promise.all([this.gate.close(isWork, this.#mark?.remove), this.#stopKeepAlive?.()]);
   }
 
-  async verify(): Promise<Failure | undefined> {
+  async verify(mayCommit: boolean): Promise<Failure | undefined> {
     const { failure, lastError } = this.gate;
     if (failure || !this.#mark) return failure;
     try {
-      await this.options.session.run(this.#mark.remove, [], false);
+      // After a failed statement, PostgreSQL skips the rest of the query.
+      const commit = this.options.isMarked && mayCommit ? '; COMMIT' : '';
+      await this.options.session.run(`${this.#mark.remove}${commit}`, [], false);
       return undefined;
     } catch (cause) {
       if (hasCode(cause, IN_FAILED_TRANSACTION)) return { reason: 'rolled-back', cause: lastError ?? cause };

@@ -142,7 +142,7 @@ describe('The gate for the statements of the work', () => {
     await guard.mark();
     await guard.close(() => true);
     await expect(client.query('SELECT 1')).rejects.toThrow('after the end of its work');
-    expect(await guard.verify()).toBeUndefined();
+    expect(await guard.verify(true)).toBeUndefined();
   });
 
   it('leaves a client as it has found it', () => {
@@ -265,7 +265,8 @@ describe('The guard of an SQL transaction', () => {
   }
 
   it('lets nothing commit if it cannot remove its mark', async () => {
-    const verify = async ([guard]: [SqlGuard, string[]]): Promise<unknown> => guard.mark().then(() => guard.verify());
+    const verify = async ([guard]: [SqlGuard, string[]]): Promise<unknown> =>
+      guard.mark().then(() => guard.verify(true));
     expect(await verify(createGuard('sqlite', new Error('no such savepoint')))).toMatchObject({ reason: 'ended' });
     expect(await verify(createGuard('sqlite', lost, true))).toMatchObject({ reason: 'ended' });
     await expect(verify(createGuard('sqlite', lost))).rejects.toBe(lost);
