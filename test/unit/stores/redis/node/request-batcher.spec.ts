@@ -37,3 +37,32 @@ describe('Requests that belong together', () => {
     expect(scripts).toEqual([2, 4, 6]);
   });
 });
+
+describe('Requests that arrive in separate ticks of one turn of the event loop', () => {
+  /** Returns the scripts that are sent before the end of that turn, and in all. */
+  async function send(openRequests: number, verbs: readonly string[]): Promise<string[][]> {
+    const scripts: string[] = [];
+    const record = (batch: readonly PendingRequest[]) => scripts.push(batch.map(({ request }) => request.verb).join());
+    const batcher = new RequestBatcher(record, () => openRequests, false);
+    const add = (verb: string): void => batcher.add({ request: { verb } } as PendingRequest);
+    const inTurn = Promise.withResolvers<string[]>();
+    for (const verb of verbs) setImmediate(add, verb);
+    setImmediate(() => inTurn.resolve([...scripts]));
+    await inTurn.promise;
+    await nextTurn();
+    return [await inTurn.promise, scripts];
+  }
+
+  it('share a script if they are attempts, and Redis has other work', async () => {
+    expect(await send(1, ['acquire', 'acquire', 'acquire'])).toEqual([[], ['acquire,acquire,acquire']]);
+  });
+
+  it('are sent at once if Redis has no other work', async () => {
+    expect(await send(0, ['acquire'])).toEqual([['acquire'], ['acquire']]);
+  });
+
+  it.each(['release', 'renew'])('are sent with a %s, which neither waits nor overtakes them', async (verb) => {
+    const [inTurn] = await send(1, ['acquire', verb]);
+    expect(inTurn).toEqual([`acquire,${verb}`]);
+  });
+});
