@@ -88,6 +88,8 @@ function createDispatcher(filters: readonly FilterEntry[]): FilterEntry {
       if (type === 'rpc' && first !== fallback) currentDelivery()?.filtered(result);
       return result;
     }
+    // The stand-in costs two stack traces.
+    if (prefersApplication && others.length === 0) return fallback.func(error, host);
     const safeError = toSafeError(error);
     const filter = prefersApplication ? findFilter(others, safeError) : first;
     if (!filter) return fallback.func(error, host);

@@ -17,7 +17,7 @@ export function refuseContractRoute(method: LockedMethod): void {
  * @throws LockOptionsError
  */
 export function refuseReturnedHandler(call: MethodCall, result: unknown): void {
-  if (isRouteHandler(call.handler) && isReturnedHandler(result)) throw returnedHandlerError(call.method);
+  if (isReturnedHandler(result) && isRouteHandler(call.handler)) throw returnedHandlerError(call.method);
 }
 
 function returnedHandlerError({ prototype, name }: LockedMethod): LockOptionsError {
