@@ -1,5 +1,5 @@
 import type { JobLabel } from '../job-identity.js';
-import { isJobKind, type JobKind } from '../job-kind.js';
+import { isJobKind, JOB_KINDS, type JobKind } from '../job-kind.js';
 import {
   OBSTACLE_REASONS,
   REQUEST_STATES,
@@ -41,6 +41,19 @@ const optional =
   (check: Check): Check =>
   (value) =>
     value === undefined || check(value);
+
+const REQUEST = {
+  time: isTime,
+  requestedAt: isTime,
+  state: (value) => REQUEST_STATES.some((state) => state === value),
+  at: isTime,
+  token: Number.isFinite,
+  key: optional(isText),
+  holder: optional(isText),
+  ifIncomplete: isFlag,
+  evenIfPaused: isFlag,
+  isInDoubt: isFlag,
+} satisfies Fields<RequestedRun>;
 
 const ITEMS = {
   job: {
@@ -97,18 +110,9 @@ const ITEMS = {
     executions: Number.isInteger,
     isResolved: isFlag,
   } satisfies Fields<AbandonedRun>,
-  request: {
-    time: isTime,
-    requestedAt: isTime,
-    state: (value) => REQUEST_STATES.some((state) => state === value),
-    at: isTime,
-    token: Number.isFinite,
-    key: optional(isText),
-    holder: optional(isText),
-    ifIncomplete: isFlag,
-    evenIfPaused: isFlag,
-    isInDoubt: isFlag,
-  } satisfies Fields<RequestedRun>,
+  request: REQUEST,
+  // 0.10.0 would start a waiting request of a loop again and again, because it can't end it.
+  loopRequest: REQUEST,
   series: {
     first: isTime,
     last: isTime,
@@ -204,6 +208,8 @@ export function ifShort(text: string | undefined): string | undefined {
 export function encodeRecord(record: JobRecord): string[] {
   const { label, times, decision, pause, requests = [], obstacle, success, durations, schedules } = record;
   const { keptFrom = 0, spans = [], severalKeysUntil } = record.outcomes ?? {};
+  const typeOf = ({ state }: RequestedRun): ItemType =>
+    state === 'waiting' && JOB_KINDS[label.kind].isLoop ? 'loopRequest' : 'request';
   const items = [
     encodeItem('job', { ...label, key: ifShort(label.key) } satisfies JobLabel),
     ...times
@@ -215,7 +221,7 @@ export function encodeRecord(record: JobRecord): string[] {
     ...(keptFrom > 0 || severalKeysUntil ? [encodeItem('kept', { keptFrom, severalKeysUntil })] : []),
     ...(decision ? [encodeItem('decision', decision)] : []),
     ...(pause ? [encodeItem('pause', pause)] : []),
-    ...requests.map((request) => encodeItem('request', { ...request, key: ifShort(request.key) })),
+    ...requests.map((request) => encodeItem(typeOf(request), { ...request, key: ifShort(request.key) })),
     ...(obstacle ? [encodeItem('obstacle', obstacle)] : []),
     ...(success ? [encodeItem('success', success)] : []),
     ...(durations ? [encodeItem('durations', durations)] : []),
@@ -276,6 +282,7 @@ function toPart(type: ItemType, fields: object, kind: JobKind): RecordPart {
     case 'schedule':
       return { schedules: [fields as RecordedSchedule] };
     case 'request':
+    case 'loopRequest':
       return { requests: [fields as RequestedRun] };
     case 'series':
       return { rangeRetries: [fields as RangeRetry] };

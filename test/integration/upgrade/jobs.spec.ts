@@ -31,6 +31,8 @@ let store: LockStore;
 /** The minute of each run's scheduled time, counted from `DUE`. With a loop, also the tenant. */
 let started: (number | string)[];
 let failing: (number | string)[];
+/** How often the cron job of a loop was called. */
+let ticks = 0;
 
 const at = (minute: number): Date => new Date(Number(DUE) + minute * MINUTE_MS);
 const minuteOf = (time: Date): number => (Number(time) - Number(DUE)) / MINUTE_MS;
@@ -57,6 +59,7 @@ async function startLoop(version: VersionName, { schedule = EACH_MINUTE }: Job =
   const lock = WithLock('tenant:{0}', { oncePerTick: true, catchUp: '1h' });
   const Billing = jobClass(JOB, [lock], work);
   const Tasks = jobClass('Tasks.tick', [Cron(schedule, UTC)], async () => {
+    ticks++;
     const billing = instance.app.get(Billing);
     for (const tenant of ['a', 'b']) await billing.bill(tenant).catch(() => undefined);
   });
@@ -102,9 +105,10 @@ describe.each([ArchivingStore, MemoryStore])('A rolling deploy of jobs in simula
   });
 
   it.each([
-    { kind: 'job', start: startJob, run: [0] },
-    { kind: 'loop', start: startLoop, run: ['a', 'b'] },
-  ])('runs a $kind by hand once beside the last release, also in a pause', async ({ start, run }) => {
+    { kind: 'job', start: startJob, run: [0], counts: [3] },
+    // The last release drops a waiting request of a loop if it rewrites the record first.
+    { kind: 'loop', start: startLoop, run: ['a', 'b'], counts: [2, 3] },
+  ])('runs a $kind by hand once beside the last release, also in a pause', async ({ start, run, counts }) => {
     await start('old', { schedule: MONTHLY });
     await start('new', { schedule: MONTHLY });
     await pass(MINUTE_MS);
@@ -116,7 +120,17 @@ describe.each([ArchivingStore, MemoryStore])('A rolling deploy of jobs in simula
     await operator('old').resumeJob(JOB);
     await pass(3 * MINUTE_MS);
     await expectNothingOpen();
-    expect([started, world.lines]).toEqual([[...run, ...run, ...run], []]);
+    expect(counts.map((count) => Array.from({ length: count }, () => run).flat())).toContainEqual(started);
+    expect(world.lines).toEqual([]);
+  });
+
+  it('does not let the last release start a loop that is asked for by hand', async () => {
+    await startLoop('old', { schedule: MONTHLY });
+    await pass(MINUTE_MS);
+    ticks = 0;
+    await operator('new').runJob(JOB);
+    await pass(3 * MINUTE_MS);
+    expect([ticks, started]).toEqual([0, ['a', 'b']]);
   });
 
   it('knows each completed time and the failed one if the versions take turns', async () => {

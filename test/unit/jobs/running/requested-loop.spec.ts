@@ -20,9 +20,9 @@ const ALL = [0, 1, 2];
 
 const readJob = async () => (await world.operator.jobs())[0]!;
 
-async function afterRegularRun(options: Parameters<typeof startLoop>[0] = {}, instances = 1) {
+async function afterRegularRun(options: Parameters<typeof startLoop>[0] = {}, instances = 1, schedule = MONTHLY) {
   tenants.count = ALL.length;
-  const first = await startLoop(options);
+  const first = await startLoop(options, { schedule });
   for (let count = 1; count < instances; count++) await startLoop(options);
   await passUntil(DUE, 10_000);
   tenants.started.length = tenants.done.length = world.lines.length = 0;
@@ -93,6 +93,20 @@ describe('runJob for a job with `oncePerTick`', () => {
     await locks.runJob(NAME);
     await pass(10_000);
     expect([tenants.done, (await readJob()).incomplete]).toEqual([ALL, undefined]);
+  });
+
+  it('loses no call of its own, and none of a regular run that begins meanwhile', async () => {
+    const { locks } = await afterRegularRun({}, 1, '* * * * *');
+    tenants.workMs = 3000;
+    await passUntil(new Date(Number(DUE) + 58_000), 0);
+    await locks.runJob(NAME);
+    await pass(40_000);
+    const { incomplete, notDone } = await readJob();
+    expect([tenants.done.toSorted((a, b) => a - b), incomplete, notDone]).toEqual([
+      [0, 0, 1, 1, 2, 2],
+      undefined,
+      undefined,
+    ]);
   });
 
   it('is reported as lost after a crash, and not repeated', async () => {
