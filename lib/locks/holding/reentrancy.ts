@@ -115,6 +115,7 @@ export function isEnoughFor(outer: HeldLock, keys: readonly string[], settings: 
   if (outerOption !== undefined && outerOption !== parallelOption(settings)) return false;
   // A marker names all keys of its lock.
   if (settings.once !== undefined && keys.length !== outer.keys.length) return false;
-  const needed = settings.once === undefined && settings.spellings ? settings.spellings.plain : keys;
-  return settings.slots !== undefined || needed.every((key) => outer.keys.includes(key));
+  const { once, spellings, slots } = settings;
+  const choices = once === undefined && spellings ? [spellings.plain, spellings.encoded] : [keys];
+  return slots !== undefined || choices.some((needed) => needed.every((key) => outer.keys.includes(key)));
 }

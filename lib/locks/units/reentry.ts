@@ -3,7 +3,7 @@ import { adviseOnReentry } from '../../common/lock-advice.js';
 import type { Runtime } from '../../common/runtime.js';
 import type { Keys } from '../acquiring/acquirer.js';
 import type { CompletedWork } from '../completed-work.js';
-import type { EncodedKeys } from '../holding/encoded-keys.js';
+import type { MissingSpellings } from '../holding/missing-spellings.js';
 import { isReleased, ReentrantLock } from '../holding/reentrancy.js';
 import type { Lock } from '../lock.js';
 import type { LockSettings } from '../lock.options.js';
@@ -39,7 +39,7 @@ export async function reenter(
   keys: Keys,
   settings: LockSettings,
   hasCallback: boolean,
-  encodedKeys: EncodedKeys | undefined,
+  missingSpellings: MissingSpellings | undefined,
 ): Promise<Lock> {
   const { once } = settings;
   const turns = turnsOf(lock, runtime);
@@ -48,7 +48,7 @@ export async function reenter(
     turns.end(handle);
     return removeHolder();
   };
-  const release = encodedKeys ? () => encodedKeys.release().then(leave) : leave;
+  const release = missingSpellings ? () => missingSpellings.release().then(leave) : leave;
   const complete = once === undefined ? undefined : () => completedWork.add(lock, once, settings);
   const handle: Lock = new ReentrantLock(lock, release, complete);
   if (!hasCallback) enterUnit(new HandleUnit(handle));
@@ -57,7 +57,7 @@ export async function reenter(
     await turns.take(handle, keys, settings, { insideOf: unseen && (await unseen) });
     const receiver = hasCallback ? undefined : findScope();
     if (receiver && (await isAwaitedBy(receiver, 'alone'))) receiver.received(handle);
-    if (encodedKeys) await encodedKeys.acquire();
+    if (missingSpellings) await missingSpellings.acquire();
     if (handle.loss) throw handle.loss;
     return handle;
   } catch (error) {

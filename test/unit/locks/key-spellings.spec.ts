@@ -318,6 +318,15 @@ describe.each(KINDS)('Nested calls with %j', (options) => {
     expect([seen, warnings]).toEqual([[[ENCODED, PLAIN], [ENCODED, PLAIN], [PLAIN]], []]);
   });
 
+  it('share a lock on the encoded key, and hold the plain one while a template runs', async () => {
+    const { locks, book, heldKeys } = setUp();
+    const seen = await locks.withLock(ENCODED, options, async () => [
+      await book(reentrant, heldKeys),
+      await heldKeys(),
+    ]);
+    expect(seen).toEqual([[ENCODED, PLAIN], [ENCODED]]);
+  });
+
   it('refuse a template whose encoded key is busy', async () => {
     const { locks, book } = setUp();
     await locks.acquire(ENCODED);

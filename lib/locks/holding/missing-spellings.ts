@@ -4,14 +4,14 @@ import type { HeldLock } from './held-lock.js';
 
 type Acquire = (keys: readonly [string], settings: LockSettings) => Promise<HeldLock>;
 
-/** For each outer lock, the encoded keys that its re-entered calls hold at the moment. */
+/** For each outer lock, the further spellings that its re-entered calls hold at the moment. */
 const heldInside = new WeakMap<HeldLock, Map<string, HeldLock>>();
 
 /**
- * The encoded keys of a call that re-enters a lock on their plain spelling. An instance of 0.10.0 locks only those, so
- * the outer lock doesn't exclude it. Calls inside of this one share them.
+ * The other spelling of the keys, for a template that re-enters a lock on only one of them. Code by hand locks only the
+ * plain keys, and an instance of 0.10.0 only the encoded ones. Calls inside of this one share them.
  */
-export class EncodedKeys {
+export class MissingSpellings {
   readonly #releases: (() => Promise<unknown>)[] = [];
 
   private constructor(
@@ -21,13 +21,14 @@ export class EncodedKeys {
   ) {}
 
   /** Returns undefined if `outer` has all spellings of the keys. */
-  static missingIn(outer: HeldLock, settings: LockSettings, acquire: Acquire): EncodedKeys | undefined {
+  static missingIn(outer: HeldLock, settings: LockSettings, acquire: Acquire): MissingSpellings | undefined {
     if (!settings.spellings) return undefined;
     const held = outer.slots === undefined ? outer.keys : outer.keys.map(semaphoreOf);
-    const missing = settings.spellings.encoded.filter((key) => !held.includes(key));
+    const { plain, encoded } = settings.spellings;
+    const missing = [...new Set([...plain, ...encoded])].filter((key) => !held.includes(key));
     // The options of the outer lock say how long the work may last.
     const request = { ...settings, autoRenew: true, maxHoldMs: Number.POSITIVE_INFINITY };
-    return missing.length > 0 ? new EncodedKeys(outer, missing, (key) => acquire([key], request)) : undefined;
+    return missing.length > 0 ? new MissingSpellings(outer, missing, (key) => acquire([key], request)) : undefined;
   }
 
   /** Call this when the call has its turn. `release` must follow, also after an error. */
