@@ -1,7 +1,6 @@
 import { toVariant } from '../job-identity.js';
 import type { MonitorContext } from './job-monitor.js';
-import type { Job } from '../job.js';
-import type { OwnJob, OwnJobs } from '../own-jobs.js';
+import type { OwnJob } from '../own-jobs.js';
 import { planJob } from '../planning/job-planner.js';
 import { isSameSchedule, recordIdOf, type JobRecord } from '../record/job-record.js';
 import { merge } from '../record/record-merge.js';
@@ -43,22 +42,13 @@ async function findOwnJob(jobs: JobParts, name: string, caller: string | undefin
   const listed = (await overview.readAll()).find(({ status }) => status.name === name);
   if (listed && caller === undefined) return ownJobs.find(listed.id);
   const variant = caller === undefined ? undefined : toVariant(caller);
-  const loop = findLoop(ownJobs, name, variant);
+  const loop = ownJobs.findLoop(name, variant);
   if (!loop)
     return ownJobs.all.find(({ job }) => job.name === name && (variant === undefined || job.variant === variant));
   // Otherwise only its first call would reveal which job calls the method.
   const { id } = records.of(loop);
   await overview.readAll();
   return ownJobs.find(id);
-}
-
-/** Returns undefined unless the name and the variant fit exactly one method with `oncePerTick`, and one cron job. */
-function findLoop({ calledMethods, host }: OwnJobs, name: string, variant: string | undefined): Job | undefined {
-  const variants = variant === undefined ? (host?.listCallers() ?? []) : [variant];
-  const loops = [...calledMethods.values()]
-    .flatMap((method) => variants.map((each) => ({ ...method, variant: each })))
-    .filter((loop) => name === loop.name || name === `${loop.name} (${loop.variant})`);
-  return loops.length === 1 ? loops[0] : undefined;
 }
 
 function withDowntime(record: JobRecord, { schedule }: OwnJob, since: number, now: number): JobRecord {

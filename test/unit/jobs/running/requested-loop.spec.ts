@@ -154,3 +154,28 @@ describe('runJob for a job with `oncePerTick`', () => {
     expect((await world.operator.jobs()).map(({ incomplete }) => incomplete)).toEqual([undefined, undefined]);
   });
 });
+
+describe('runJob for such a job that has never run', () => {
+  const FULL_NAME = `${NAME} (Tasks.tick)`;
+
+  it('runs it under the name of its method and its cron job, also once `jobs()` shortens that', async () => {
+    tenants.count = ALL.length;
+    const locks = (await startLoop()).app.get(LockManager);
+    expect([await locks.jobs(), await locks.runJob(FULL_NAME)]).toEqual([[], 'started']);
+    await pass(200);
+    expect([tenants.done, await readJob()]).toMatchObject([ALL, { name: NAME }]);
+    await passUntil(DUE, 10_000);
+    await world.operator.runJob(FULL_NAME);
+    await pass(130_000);
+    expect([tenants.done, (await readJob()).incomplete, world.lines]).toEqual([
+      [...ALL, ...ALL, ...ALL],
+      undefined,
+      [],
+    ]);
+  });
+
+  it.each(['Tasks.tick', NAME, `${NAME} (another)`])('explains that name after %j', async (name) => {
+    const locks = (await startLoop()).app.get(LockManager);
+    await expect(locks.runJob(name)).rejects.toThrow("as in 'Reports.send (report-north)'");
+  });
+});
