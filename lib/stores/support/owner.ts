@@ -105,9 +105,12 @@ export function managerOf(owner: string): string {
 
 const OWNER = /^([\w.-]+)-(\d+)-[0-9a-f]{12}\/([0-9a-z]{1,10})-[0-9a-z]+(?:-(leader)|-slots(\d+))?(?:\/(ticket-)?|$)/;
 
+/** Only the owner of a ticket contains this. */
+export const TICKET_INFIX = '/ticket-';
+
 /** Returns the owner of a key while its lock is transferred. The hash identifies the ticket. */
 export function ticketOwner(holder: string, ticketHash: string): string {
-  return `${holder}/ticket-${ticketHash}`;
+  return `${holder}${TICKET_INFIX}${ticketHash}`;
 }
 
 /** Returns undefined if `Owners` didn't create this id. */

@@ -2,6 +2,7 @@ import type { Failure } from '../../../common/failure.js';
 import type { PrimaryNode } from '../../fallback-store.js';
 import type { QueueEntry, ReplicaHealth, StoreObserver } from '../../lock-store.js';
 import type { Mark } from '../../support/marked-grant.js';
+import { TICKET_INFIX } from '../../support/owner.js';
 import type { ServerClock } from '../../support/server-clock.js';
 import type { LogArchive, SharedLogs } from '../../support/shared-logs.js';
 
@@ -76,10 +77,15 @@ export const PING: NodeRequest = { verb: 'ping', key: '', owner: '', ttlMs: 0, m
 /** A ping with a ttl fails if the node refuses writes. */
 export const WRITING_PING: NodeRequest = { ...PING, ttlMs: 1 };
 
+/** Whether the request can give a key a new holder. Without a token, a `share` only repairs a lock. */
+export function asksForGrant({ verb, owner, minToken }: NodeRequest): boolean {
+  if (verb === 'transfer') return owner.includes(TICKET_INFIX);
+  return verb === 'acquire' || verb === 'queue' || (verb === 'share' && minToken > 0);
+}
+
 /** Whether this reply is only true if the node has forgotten nothing: a grant, or the answer that work is not done. */
-export function reliesOnData({ verb, minToken }: NodeRequest, { status }: NodeReply): boolean {
-  if (verb === 'isDone') return status === 'no';
-  return status === 'yes' && (verb === 'acquire' || verb === 'queue' || (verb === 'share' && minToken > 0));
+export function reliesOnData(request: NodeRequest, { status }: NodeReply): boolean {
+  return request.verb === 'isDone' ? status === 'no' : status === 'yes' && asksForGrant(request);
 }
 
 /** Whether this reply says that the lock of a holder is gone. */

@@ -110,6 +110,7 @@ export class ReplyParser {
     if (!Array.isArray(reply) || reply.length !== 2) return undefined;
     const status = this.#integer(reply[0]);
     const value: unknown = reply[1];
+    if (verb === 'transfer' && status === IN_QUARANTINE) return this.#quarantine(value);
     switch (verb) {
       case 'acquire':
       case 'queue':
