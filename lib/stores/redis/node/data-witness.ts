@@ -1,6 +1,7 @@
 import { FailureError, type Failure } from '../../../common/failure.js';
 import type { Clock } from '../../../common/runtime.js';
 import type { RedisClient } from '../redis-client.js';
+import { readDurability } from './durability.js';
 import { markerName, originName } from './key-names.js';
 import type { NodeReply } from './lock-node.js';
 import { classify } from './node-errors.js';
@@ -14,7 +15,7 @@ export interface WitnessSettings extends QuarantineRules {
   readonly quarantineMs: number;
   /** Whether each grant waits for replicas, so that a promoted one has it. */
   readonly waitsForReplicas: boolean;
-  readonly clock: Pick<Clock, 'monotonic'>;
+  readonly clock: Clock;
   readonly log: QuarantineLog;
 }
 
@@ -203,23 +204,4 @@ function toSighting(reply: unknown): Sighting {
     mayLackWrites: mayLackWrites === 'true',
     hasAppendOnlyFile: hasAppendOnlyFile === 'true',
   };
-}
-
-interface ConfigurableClient {
-  config(subcommand: 'GET', pattern: string): Promise<unknown>;
-}
-
-/** Returns where the server saves each write. Undefined if it doesn't, or if the user may not run CONFIG GET. */
-async function readDurability(client: RedisClient): Promise<string | undefined> {
-  // Redis 6.2 takes one pattern. The reply is a list or an object, depending on the client and its protocol.
-  const read = async (pattern: string): Promise<unknown[]> => {
-    const reply = await (client as unknown as ConfigurableClient).config('GET', pattern);
-    return Array.isArray(reply) ? reply : Object.entries(reply as object).flat();
-  };
-  const words = (await Promise.all([read('*append*'), read('dir')]).catch(() => [])).flat().map(toText);
-  const valueOf = (name: string): string | undefined => (words.includes(name) ? words[words.indexOf(name) + 1] : '');
-  const syncsEachWrite = valueOf('appendfsync') === 'always' && valueOf('no-appendfsync-on-rewrite') !== 'yes';
-  return valueOf('appendonly') === 'yes' && syncsEachWrite
-    ? `${valueOf('dir')}/${valueOf('appendfilename')}`
-    : undefined;
 }

@@ -19,6 +19,7 @@ import type { NodeRequest, NodeVerb } from './lock-node.js';
  *   lock:{%probe}              never exists. Checks of the server use it.
  *   lock:{%probe}:<name>       written for a moment, to check the replicas
  *   lock:{%probe}:data         a random id of the data of this server, only with a fallback
+ *   lock:{%probe<n>}:marker    in a Cluster: since when the primary of this slot serves, and whether it may lack writes
  *   lock:turn:<process>        the channel for hand-offs to one process
  *   lock:marker                shows that the node has kept its data
  *   lock:origin                which data and which server process the marker belongs to
@@ -72,6 +73,11 @@ export function archiveNames(root: string, log: string, count: number): string[]
 /** Returns a name that no lock has. The empty key would not do, because `{}` is no hash tag. */
 export function probeName(root: string, suffix = ''): string {
   return `${root}{%probe${suffix}}`;
+}
+
+/** Returns one of many names for the marker of a shard. The shard uses the first that is in one of its slots. */
+export function shardMarkerName(root: string, index: number): string {
+  return `${probeName(root, String(index))}:marker`;
 }
 
 export function dataIdName(root: string): string {

@@ -101,6 +101,8 @@ export const TIMEOUTS_PER_TTL = 3;
 export type NodeReply = (SuccessReply | RefusalReply | QuarantineReply) & {
   /** The clock of the server, in ms since 1970. Only for an `isDone`, a `ping`, or with `unlessMarked`. */
   readonly serverMs?: number;
+  /** Only from a Cluster with a quarantine: the server process that has answered. Empty if it hides that. */
+  readonly runId?: string;
 };
 
 /** The node did what the request asks for. */

@@ -30,6 +30,21 @@ export class QuarantineLog {
     else this.log(describeDataLoss(`${subject} was emptied, or has restarted without its data.${pause}`));
   }
 
+  /** Reports that a primary of a Cluster may lack what the one before it had. */
+  shardLost(node: string, address: string, remainingMs: number): void {
+    const pause = remainingMs > 0 ? ` ${this.#describePause('That shard grants', remainingMs)}` : '';
+    this.log(
+      `Redis node ${node}: its primary ${address} has restarted or replaced another one, and may lack the latest writes.${pause}`,
+    );
+  }
+
+  /** @param address that of a primary, if only its shard has paused */
+  ended(node: string, address?: string): void {
+    this.log(
+      `Redis node ${node} grants locks again${address ? ` on its primary ${address}` : ''}: its pause has ended.`,
+    );
+  }
+
   /** Must be called when the nodes have answered their first request, or have had the time for it. */
   endStartup(): void {
     const ends = this.#foundAtStartup;

@@ -8,6 +8,7 @@ const FAILED = -1;
 const REFUSED = 0;
 const FOUND = 1;
 const IN_QUARANTINE = 2;
+const WITH_RUN_ID = 3;
 
 /** The reply of PTTL for a key that does not expire. */
 const NO_EXPIRY = -1;
@@ -42,6 +43,11 @@ export class ReplyParser {
   }
 
   #parsePlain(request: NodeRequest, reply: unknown): NodeReply | Failure {
+    if (Array.isArray(reply) && reply.length === 3 && this.#integer(reply[0]) === WITH_RUN_ID) {
+      const [runId, parsed] = [toText(reply[1]), this.#parsePlain(request, reply[2])];
+      if (runId === undefined) return unexpectedReply(reply);
+      return 'reason' in parsed ? parsed : { ...parsed, runId };
+    }
     const value = this.#integer(reply);
     if (value !== undefined && this.#isExpected(request, value)) {
       return { status: 'yes', token: value };

@@ -3,7 +3,7 @@ import { withTimeout } from '../../../common/promises.js';
 import type { Timers } from '../../../common/runtime.js';
 import { addressOf, serversOf, type RedisClient, type Server } from '../redis-client.js';
 
-const SLOTS = 16_384;
+export const SLOTS = 16_384;
 /** The polynomial of CRC-16/XMODEM, which the Cluster specification prescribes. */
 const POLYNOMIAL = 0x10_21;
 
