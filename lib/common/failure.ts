@@ -53,6 +53,8 @@ export interface Failure {
   readonly serverCode?: string;
   /** The least length of the block. If it is set, `reason` already names it. */
   readonly blockedMs?: number;
+  /** For a quarantine: when a client should ask again. */
+  readonly retryAfterMs?: number;
 }
 
 export const STORE_CLOSED: Failure = { reason: 'the store is closed', kind: 'store-closed' };

@@ -219,7 +219,7 @@ export class TransferredLock {
       const remedy = 'Take a new lock. If this happens again, raise `within` of `lock.transfer()`.';
       return new LockTicketError('expired', `${problem} ${remedy}`);
     }
-    const problem = `${lock} does not wait for this ticket: another call has already resumed it, it was released by force, or this process uses another store or \`namespace\`.`;
+    const problem = `${lock} does not wait for this ticket: another call has already resumed it, it was released by force, the store has lost its data, or this process uses another store or \`namespace\`.`;
     return new LockTicketError('used', `${problem} Drop this work if another call does it. Otherwise take a new lock.`);
   }
 }

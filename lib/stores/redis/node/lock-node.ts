@@ -136,6 +136,8 @@ export interface RefusalReply {
 export interface QuarantineReply {
   readonly status: 'quarantined';
   readonly remainingMs: number;
+  /** Whether a roll call can end it earlier. */
+  readonly mayEndEarly?: true;
   /** Only for a `ping`: the time does not run yet, because only clients that write nothing have connected. */
   readonly isPending?: true;
 }

@@ -7,6 +7,7 @@
  *
  * A quarantine counts from the time at which any instance first met the new data or process, because each forgotten
  * lock was last renewed before that. So instances that notice the same loss later don't extend it.
+ * A marker in the future comes from a clock that has been corrected since, and is moved to the present.
  */
 
 /** How a node treats a server that is empty when this instance first meets it. */
@@ -31,10 +32,10 @@ local function remainingQuarantine()
   if startedMs and startedMs < 0 and (marker == known or known == '') then return 0 end
   local time = redis.call('TIME')
   local nowMs = time[1] * 1000 + math.floor(time[2] / 1000)
-  if startedMs and startedMs >= 0 then return math.min(startedMs + quarantineMs - nowMs, quarantineMs) end
-  startedMs = startedMs and -startedMs or nowMs
+  if startedMs and startedMs >= 0 and startedMs <= nowMs then return startedMs + quarantineMs - nowMs end
+  startedMs = math.min(math.abs(startedMs or nowMs), nowMs)
   ${readOnly ? '' : "redis.call('SET', KEYS[#KEYS], string.format('%.0f', startedMs))"}
-  return math.max(1, math.min(startedMs + quarantineMs - nowMs, quarantineMs))
+  return math.max(1, startedMs + quarantineMs - nowMs)
 end`;
 
 /**
@@ -83,6 +84,7 @@ if knownData then
   end
 end
 
+startedMs = math.min(startedMs, nowMs)
 local marker, origin = string.format('%.0f', startedMs), string.format('%.0f %s %.0f', dataSince, run or '-', runSince)
 if ${!readOnly} and (marker ~= oldMarker or origin ~= oldOrigin) then
   local reply = redis.pcall('SET', KEYS[1], marker)
