@@ -1,6 +1,7 @@
 import { isOverload, type LockUnavailableError, type NodeFailure } from '../../common/errors.js';
 import { formatDuration } from '../../common/format-duration.js';
 import { failureBehind } from '../../common/node-failure.js';
+import { pause } from '../../common/promises.js';
 import type { JobContext } from '../job.js';
 
 const NO_RESPONSE = 'no response';
@@ -19,6 +20,7 @@ interface Outage {
  */
 export class JobOutages {
   #outage: Outage | undefined;
+  readonly #delayedRuns = new Set<() => void>();
 
   constructor(private readonly context: Pick<JobContext, 'runtime' | 'log'>) {}
 
@@ -30,6 +32,23 @@ export class JobOutages {
   /** The run may still happen, if the store responds soon enough. */
   delayed(method: string, error: LockUnavailableError): void {
     this.#report(`Delayed ${method}.`, error);
+  }
+
+  /** Resolves after `ms`, when `stopped` aborts, or with `wakeRuns`. */
+  async backOff(ms: number, stopped: AbortSignal): Promise<void> {
+    if (stopped.aborted) return;
+    const woken = new AbortController();
+    const wake = (): void => woken.abort();
+    this.#delayedRuns.add(wake);
+    stopped.addEventListener('abort', wake);
+    await pause(this.context.runtime, ms, woken.signal, true);
+    stopped.removeEventListener('abort', wake);
+    this.#delayedRuns.delete(wake);
+  }
+
+  /** Lets the runs ask for their locks now, because their backoff can be much longer than the rest of a pause. */
+  wakeRuns(): void {
+    for (const wake of this.#delayedRuns) wake();
   }
 
   #report(event: string, error: LockUnavailableError): Outage {

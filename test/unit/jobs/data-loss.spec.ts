@@ -123,6 +123,25 @@ describe('After the store has lost its data', () => {
     await expect(world.operator.retryJob(NAME, { at: DUE, ifIncomplete: true })).rejects.toThrow('it is unknown');
   });
 
+  it('an instance writes its jobs back before it reports to a roll call', async () => {
+    const locks = (await world.start(billing(MONTHLY))).app.get(LockManager);
+    await passUntil(DUE, 50_000);
+    flush();
+    await locks.scheduledJobs.writeBack();
+    expect(await world.operator.jobs()).toMatchObject([{ lastSuccess: expect.any(Date) }]);
+  });
+
+  it('a due run starts when the pause ends, however long its backoff is', async () => {
+    const locks = (await world.start(billing(MONTHLY))).app.get(LockManager);
+    const error = new LockUnavailableError('billing', [{ node: 'redis', reason: 'not connected' }]);
+    const acquire = jest.spyOn(world.memory, 'acquire').mockRejectedValue(error);
+    await passUntil(DUE, 100_000);
+    acquire.mockRestore();
+    locks.scheduledJobs.pauseEnded();
+    await pass(100);
+    expect(starts).toEqual([0]);
+  });
+
   it('a quarantine does not delay the record, and the run is repeated at its end', async () => {
     const runner = await world.start(billing(MONTHLY, { catchUp: '1h' }));
     await passUntil(DUE, 1000);
