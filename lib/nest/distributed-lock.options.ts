@@ -69,6 +69,11 @@ export interface DistributedLockModuleOptions {
    */
   readonly quarantine?: Duration;
   /**
+   * Says that no instance of version 0.10.0 or earlier uses this Redis any more. Until then, the pause after a restart
+   * never ends early on data that such a version has used. Set it in the deploy after your upgrade. Default: false.
+   */
+  readonly allUpgraded?: boolean;
+  /**
    * Accepts a Redis that deletes keys when its memory is full. A key can then have two holders, and completed work can
    * run again. Default: false, so such a server is refused.
    */
@@ -102,7 +107,7 @@ export interface DistributedLockModuleOptions {
 /** Stores the locks if neither `nodes` nor `store` is given. */
 export const DEFAULT_REDIS_URL = 'redis://localhost:6379';
 const MODULE_OPTIONS = [
-  ...['nodes', 'store', 'fallback', 'failover', 'namespace', 'allowEviction'],
+  ...['nodes', 'store', 'fallback', 'failover', 'namespace', 'allowEviction', 'allUpgraded'],
   ...['defaults', 'nodeTimeout', 'quarantine', 'replicas', 'shutdownTimeout', 'leaderElections', 'telemetry'],
 ];
 /** Other modules take their connection to Redis under these names. */
@@ -135,6 +140,7 @@ export interface LockModuleSettings {
   readonly nodeTimeout: Duration | undefined;
   readonly quarantine: Duration | undefined;
   readonly allowEviction: boolean;
+  readonly allUpgraded: boolean;
   readonly replicas: number | undefined;
   readonly shutdownTimeoutMs: number | undefined;
   readonly leaderElections: boolean;
@@ -156,7 +162,8 @@ export function toSettings(options: DistributedLockModuleOptions | undefined): L
   }
   const { nodes = [DEFAULT_REDIS_URL], store, fallback, namespace, nodeTimeout, quarantine, replicas } = options;
   const { defaults = {}, shutdownTimeout, leaderElections = true, telemetry = false, allowEviction = false } = options;
-  for (const [name, value] of Object.entries({ leaderElections, telemetry, allowEviction })) {
+  const { allUpgraded = false } = options;
+  for (const [name, value] of Object.entries({ leaderElections, telemetry, allowEviction, allUpgraded })) {
     if (typeof value !== 'boolean') throw new LockOptionsError(name, value, 'give true or false.');
   }
   if (nodeTimeout !== undefined) toMs('nodeTimeout', nodeTimeout, 1);
@@ -164,7 +171,14 @@ export function toSettings(options: DistributedLockModuleOptions | undefined): L
   checkReplicas(replicas);
   if (namespace !== undefined) checkNamespace(namespace);
   if (store !== undefined) {
-    const forRedis = { nodes: options.nodes, nodeTimeout, quarantine, replicas, fallback };
+    const forRedis = {
+      nodes: options.nodes,
+      nodeTimeout,
+      quarantine,
+      replicas,
+      fallback,
+      allUpgraded: options.allUpgraded,
+    };
     for (const [name, value] of Object.entries({ ...forRedis, allowEviction: options.allowEviction })) {
       if (value === undefined) continue;
       const remedy = 'it is for Redis nodes and cannot go with `store`; give one or the other.';
@@ -185,6 +199,7 @@ export function toSettings(options: DistributedLockModuleOptions | undefined): L
     nodeTimeout,
     quarantine,
     allowEviction,
+    allUpgraded,
     replicas,
     leaderElections,
     telemetry,

@@ -31,7 +31,7 @@ async function startInstance(options: DistributedLockModuleOptions): Promise<Loc
 }
 
 /** One instance completes work and holds a lock. After the event, a second one asks for both. */
-async function observe(options: DistributedLockModuleOptions, event: () => Promise<unknown>) {
+async function observe(options: DistributedLockModuleOptions, event: () => Promise<unknown>, awaitedState?: 'up') {
   const charge = (locks: LockManager) =>
     locks.withLock('order:1', { once: 'charge', rememberFor: '1d', wait: '30s' }, () => 'charged');
   const first = await startInstance(options);
@@ -44,6 +44,7 @@ async function observe(options: DistributedLockModuleOptions, event: () => Promi
   const { nodes } = await eventually(async () => {
     const health = await first.health();
     expect(health.nodes.map(({ state }) => state)).not.toContain('down');
+    if (awaitedState) expect(health.status).toBe(awaitedState);
     return health;
   }, PATIENT);
   const second = await startInstance(options);
@@ -58,9 +59,10 @@ const PAUSED = 'LOCK_UNAVAILABLE';
 const FORGOTTEN = { firstHolds: true, secondHolds: true, isRepeated: true };
 
 describe('A restart, as docs/safety.md describes it,', () => {
-  it('pauses new locks on one Redis without persistence', async () => {
+  it('keeps held locks on one Redis without persistence, and repeats completed work', async () => {
     const server = await startRedis();
-    expect(await observe({ nodes: [server.url] }, () => server.restart())).toEqual(PAUSED);
+    const seen = await observe({ nodes: [server.url] }, () => server.restart(), 'up');
+    expect(seen).toEqual({ ...UNCHANGED, isRepeated: true });
   });
 
   it('gives a key two holders there with `quarantine: 0`, and repeats completed work', async () => {

@@ -99,8 +99,9 @@ describe('The subscriber connection', () => {
     const listening = String(await admin.call('CLIENT', 'LIST', 'TYPE', 'pubsub'))
       .trim()
       .split('\n');
-    expect(listening).toHaveLength(1);
-    for (const part of ['name=mine', 'db=3', 'user=locks', `resp=${protocol}`]) expect(listening[0]).toContain(part);
+    expect(listening).toHaveLength(2);
+    for (const part of ['name=mine', 'db=3', 'user=locks', `resp=${protocol}`])
+      expect(listening).toEqual(expect.arrayOf(expect.stringContaining(part)));
     expect(await lock.release()).toBe(true);
     expect(await (await next).release()).toBe(true);
   });
@@ -120,7 +121,7 @@ describe('A waiter on a Cluster', () => {
         for (const each of small.servers.filter(({ running }) => running)) {
           const admin = new Redis(each.port, '127.0.0.1');
           const channels = (await admin
-            .pubsub('CHANNELS', 'lock:turn:*')
+            .pubsub('CHANNELS', 'lock:turn:?*')
             .finally(() => admin.disconnect())) as string[];
           if (channels.length > 0) return each;
         }

@@ -103,7 +103,7 @@ describe('With Sentinel,', () => {
       // The old primary stays one for a while, and serves the clients that are still connected to it.
       await eventually(
         async () => {
-          expect(await ask(port, (redis) => redis.pubsub('CHANNELS', 'lock:turn:*'))).toHaveLength(1);
+          expect(await ask(port, (redis) => redis.pubsub('CHANNELS', 'lock:turn:?*'))).toHaveLength(1);
           await ask(port, (redis) => redis.config('RESETSTAT'));
           await lock.renew();
           expect(await ask(port, (redis) => redis.info('commandstats'))).toMatch(/cmdstat_pexpire:calls=[12],/);

@@ -4,6 +4,7 @@ import { pathToFileURL } from 'node:url';
 import { systemRuntime, type Runtime } from '../../../lib/common/runtime.js';
 import type { LockManager, LockStore } from '../../../lib/index.js';
 import * as connections from '../../../lib/stores/redis/connect-redis.js';
+import * as rollCall from '../../stores/redis/roll-call/instances.js';
 import { on } from '../../support/clients/on-redis.js';
 import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
@@ -72,5 +73,41 @@ describe.each(DIRECTIONS)('A rolling deploy on one Redis, from %s to %s', (from,
     await expectPause(stores[0]!);
     // Only the marker tells a new instance about the loss.
     for (const store of [await connect(to, own.url, 600_000), stores[1]!]) await expectPause(store);
+  });
+});
+
+describe('The pause after a restart of one Redis', () => {
+  const openOld = (url: string, options = {}) => rollCall.open(url, options, CONNECTIONS.old.connectRedis);
+
+  it.each([{}, { quarantine: 0 }])(
+    'stays for an old instance that has just started, and is away: %j',
+    async (options) => {
+      const own = await rollCall.startRedis();
+      const [instance, proxy] = [await rollCall.open(own.url), await rollCall.startProxy(own)];
+      await (await openOld(proxy.url(), options)).store.acquire('report', 'old', rollCall.TTL_MS);
+      await rollCall.settle();
+      proxy.cut();
+      for (let restarts = 0; restarts < 2; restarts++) {
+        await own.restart();
+        await rollCall.expectFullPause(instance);
+      }
+    },
+  );
+
+  it('stays on data of the last release until an instance has `allUpgraded`, and again after a rollback', async () => {
+    const own = await rollCall.startRedis();
+    await (await openOld(own.url)).store.close();
+    const instance = await rollCall.open(own.url);
+    await own.restart();
+    await rollCall.expectFullPause(instance);
+    expect(instance.log).toContainEqual(expect.stringContaining('set `allUpgraded: true`'));
+
+    await rollCall.open(own.url, { allUpgraded: true });
+    await rollCall.expectEarlyEnd(instance);
+
+    await (await openOld(own.url)).store.close();
+    await rollCall.settle();
+    await own.restart();
+    await rollCall.expectFullPause(instance);
   });
 });

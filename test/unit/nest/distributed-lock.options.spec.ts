@@ -15,6 +15,7 @@ describe('toSettings', () => {
       nodeTimeout: undefined,
       quarantine: undefined,
       allowEviction: false,
+      allUpgraded: false,
       shutdownTimeoutMs: undefined,
       leaderElections: true,
       telemetry: false,

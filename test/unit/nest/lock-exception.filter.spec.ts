@@ -13,6 +13,7 @@ import {
   type LockError,
 } from 'nestjs-fenced-lock';
 import { lastValueFrom, type Observable } from 'rxjs';
+import { toNodeFailure } from '../../../lib/common/node-failure.js';
 import { lockLostError } from '../../support/locks/lock-lost-error.js';
 
 Logger.overrideLogger(false);
@@ -76,6 +77,15 @@ describe('LockExceptionFilter for HTTP', () => {
     for (const error of [unavailable, new LockShutdownError(KEY)]) {
       expect(answer(error)).toMatchObject({ status: 503, headers: { 'Retry-After': '1' }, body: { statusCode: 503 } });
     }
+  });
+
+  it.each([
+    [[29_200], '30'],
+    [[20_000, 9000], '9'],
+    [[20_000, undefined], '1'],
+  ])('sends the time until the first of the pauses %j ends as Retry-After', (times, seconds) => {
+    const causes = times.map((ms) => toNodeFailure('redis', { reason: 'paused', ...(ms && { retryAfterMs: ms }) }));
+    expect(answer(new LockUnavailableError(KEY, causes)).headers).toEqual({ 'Retry-After': seconds });
   });
 
   it('responds with 409 without Retry-After if the fencing token is outdated', () => {

@@ -9,7 +9,7 @@ import { on } from '../../support/clients/on-redis.js';
 import { CLUSTERS, type Cluster, type ClusterName } from './lab/clusters.js';
 
 /** Names in Redis that belong to no lock. */
-const PERMANENT = ['lock:marker', 'lock:origin', 'lock:protocol', 'lock:{%probe}:data'];
+const PERMANENT = ['lock:marker', 'lock:origin', 'lock:roster', 'lock:protocol', 'lock:{%probe}:data'];
 
 /** The network between one process and the servers. */
 export interface ServerProxies {

@@ -1,11 +1,15 @@
+import { DeadlineTimer } from '../../../common/deadline-timer.js';
 import { FailureError, type Failure } from '../../../common/failure.js';
-import type { Clock } from '../../../common/runtime.js';
+import { runInBackground, type Clock, type Timers } from '../../../common/runtime.js';
 import type { RedisClient } from '../redis-client.js';
+import { CHECK_IN_INTERVAL_MS, leaseOf, RollCall, type Stamp } from '../roll-call/roll-call.js';
+import { CHECK_IN, type Roster } from '../roll-call/roster-lua.js';
 import { readDurability } from './durability.js';
 import { markerName, originName } from './key-names.js';
-import type { NodeReply } from './lock-node.js';
+import { asksForGrant, missesLock, reliesOnData } from './lock-node.js';
+import type { NodeReply, NodeRequest, RenewalBatch } from './lock-node.js';
 import { classify } from './node-errors.js';
-import type { QuarantineLog } from './quarantine-log.js';
+import type { Outlook, QuarantineLog } from './quarantine-log.js';
 import { compareOrigin, type QuarantineRules } from './quarantine-lua.js';
 import { toText, unexpectedReply } from './reply-parser.js';
 
@@ -17,6 +21,8 @@ export interface WitnessSettings extends QuarantineRules {
   readonly waitsForReplicas: boolean;
   readonly clock: Clock;
   readonly log: QuarantineLog;
+  /** Only for a single Redis, and a store that takes locks. It takes part even if its own `quarantineMs` is 0. */
+  readonly rollCall?: { readonly id: string; readonly allUpgraded: boolean } | undefined;
 }
 
 export interface WitnessListener {
@@ -25,6 +31,9 @@ export interface WitnessListener {
   /** Whether a `fallback` identifies the server of each new connection. */
   fallbackNoticesRestart(): boolean;
   shardsFound(): void;
+  pauseEnded(): void;
+  /** As in `RollCallListener`. */
+  writeBack(): Promise<unknown>;
 }
 
 /** What the script `compareOrigin` has found. quarantine-lua.ts describes the marker and the origin. */
@@ -35,10 +44,27 @@ interface Sighting {
   readonly serverMs: number;
   readonly mayLackWrites: boolean;
   readonly hasAppendOnlyFile: boolean;
+  readonly roster: Roster | undefined;
+}
+
+/**
+ * Why the server is compared.
+ * - `routine`, `check-in`: only for the roster, on a connection that has been compared. `routine` follows no event.
+ * - `guarded`: a `fallback` keeps a new server process from deciding.
+ */
+type Occasion = 'routine' | 'check-in' | 'doubt' | 'guarded';
+
+/** A reply, and the script that has returned it. */
+export interface Arrival {
+  /** Whether it has waited for `pending`, so that its script may have run before the comparison. */
+  readonly isEarly: boolean;
+  readonly stamp: Stamp | undefined;
 }
 
 /** Each reply gives a slightly different end of the same quarantine, because replies take time. */
 const TOLERANCE_MS = 2000;
+/** How often an instance checks in while a roll call can end the pause. */
+const ROLL_CALL_INTERVAL_MS = 250;
 
 /**
  * Remembers which data and which server process a node has had. If either changes, the node may have forgotten locks,
@@ -46,13 +72,16 @@ const TOLERANCE_MS = 2000;
  *
  * It compares at the start of each connection, because a restart or a promotion breaks the earlier one. Replies on
  * that connection wait for the result: a client of the application can send requests before the comparison.
+ * With a `RollCall`, each comparison is also a check-in, and replies wait for the reclaim as well.
  */
 export class DataWitness {
   /** Set while replies must wait for the comparison. */
   pending: Promise<void> | undefined;
+  readonly rollCall: RollCall | undefined;
   #endPending: (() => void) | undefined;
   /** The latest comparison, while it runs. */
   #running: Promise<void> | undefined;
+  #occasion: Occasion = 'doubt';
   /** Why the server of the present connection has not been compared. */
   #failure: Failure | undefined;
   #known: Sighting | undefined;
@@ -60,14 +89,34 @@ export class DataWitness {
   #durability: string | undefined;
   #quarantineEndsAt = Number.NEGATIVE_INFINITY;
   #lossReportedAt = Number.NEGATIVE_INFINITY;
+  /** Whether the pause was running at the last comparison. */
+  #isPaused = false;
+  /** Whether another check-in must follow the running comparison. */
+  #isCheckInDue = false;
+  #isClosed = false;
   readonly #script: string;
+  readonly #timer: DeadlineTimer;
 
   constructor(
     private readonly client: RedisClient,
     private readonly settings: WitnessSettings,
     private readonly listener: WitnessListener,
+    timers: Timers,
   ) {
-    this.#script = compareOrigin(settings);
+    const { root, quarantineMs, clock, rollCall } = settings;
+    this.#script = compareOrigin(settings, rollCall && CHECK_IN);
+    this.#timer = new DeadlineTimer({ clock, timers }, () => this.#checkIn(this.#isPaused ? 'check-in' : 'routine'));
+    this.rollCall =
+      rollCall &&
+      new RollCall(
+        client,
+        { ...rollCall, root, quarantineMs, clock },
+        {
+          hasFallback: () => listener.hasFallback(),
+          checkInIsDue: () => this.#checkIn('check-in'),
+          writeBack: () => listener.writeBack(),
+        },
+      );
   }
 
   /** Requests carry it, so that their scripts find a flush. Empty before the first comparison. */
@@ -77,7 +126,16 @@ export class DataWitness {
 
   connected(): void {
     this.#holdReplies();
-    this.#start(this.listener.fallbackNoticesRestart());
+    this.#start(this.listener.fallbackNoticesRestart() ? 'guarded' : 'doubt');
+  }
+
+  async whenCompared(): Promise<void> {
+    while (this.#running) await this.#running;
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#timer.cancel();
   }
 
   /** Must be called for each error of a script. Two of them show a change that has broken no connection. */
@@ -88,32 +146,60 @@ export class DataWitness {
     if (failure.serverCode === 'READONLY') this.#failure = failure;
   }
 
-  /** Must be called before a request whose reply relies on the data. A replica, for example, refuses the comparison. */
-  retryIfFailed(): void {
-    if (this.#failure) this.#compareBeforeReplies();
+  /** Must be called before each request that is sent. */
+  beforeRequest(request: NodeRequest): void {
+    // A replica, for example, refuses the comparison.
+    if (this.#failure && (asksForGrant(request) || request.verb === 'isDone')) this.#compareBeforeReplies();
+    this.beforeLease(leaseOf(request));
   }
 
-  /**
-   * Returns what replaces a reply that relies on the data, if anything does.
-   * @param isEarly whether it has waited for `pending`, so that its script may have run before the comparison
-   */
-  findObjection(isEarly: boolean): NodeReply | Failure | undefined {
-    if (this.#failure) return this.#known && this.#failure;
-    if (!isEarly) return undefined;
-    const remainingMs = Math.ceil(this.#quarantineEndsAt - this.settings.clock.monotonic());
-    return remainingMs > 0 ? { status: 'quarantined', remainingMs } : undefined;
+  /** Checks in ahead of a request whose lock would outlast the entry of this instance. The request doesn't wait for that. */
+  beforeLease(leaseMs: number): void {
+    if (leaseMs === 0 || !this.rollCall || this.rollCall.covers(leaseMs)) return;
+    const isLonger = this.rollCall.extendEntry(leaseMs);
+    if ((this.pending && !isLonger) || this.client.status !== 'ready') return;
+    const occasion = this.pending ? this.#occasion : 'check-in';
+    this.#holdReplies();
+    this.#start(occasion);
   }
 
-  /** Must be called for each reply that says that the node is in quarantine. */
-  quarantineFound(remainingMs: number): void {
-    const now = this.settings.clock.monotonic();
-    if (now >= this.#quarantineEndsAt || now + remainingMs > this.#quarantineEndsAt + TOLERANCE_MS)
+  /** Returns the reply, or what replaces it. */
+  screen(request: NodeRequest, reply: NodeReply, arrival: Arrival): NodeReply | Failure {
+    const { isEarly, stamp } = arrival;
+    if (reliesOnData(request, reply)) {
+      if (this.#failure && this.#known) return this.#failure;
+      const remainingMs = isEarly ? Math.ceil(this.#quarantineEndsAt - this.settings.clock.monotonic()) : 0;
+      if (remainingMs > 0) reply = { status: 'quarantined', remainingMs };
+    }
+    if (!this.rollCall || !stamp) return reply;
+    if (reply.status === 'quarantined') return this.rollCall.mayEndEarly ? { ...reply, mayEndEarly: true } : reply;
+    const isRenewal = request.verb === 'renew' || request.verb === 'renewShared';
+    const objection =
+      this.rollCall.findObjection(request, reply, stamp) ??
+      (isRenewal ? this.#findUncovered(request.ttlMs) : undefined);
+    if (!objection) this.rollCall.grants.replyDelivered(request, reply, stamp.at);
+    return objection ?? reply;
+  }
+
+  /** Returns why the reply to many renewals doesn't count, if it doesn't. */
+  screenRenewals(renewals: RenewalBatch, refused: readonly number[], { stamp }: Arrival): Failure | undefined {
+    if (!this.rollCall || !stamp) return undefined;
+    const objection = this.rollCall.findObjection(renewals, undefined, stamp) ?? this.#findUncovered(renewals.ttlMs);
+    if (!objection) this.rollCall.grants.batchRenewed(renewals, refused, stamp.at);
+    return objection;
+  }
+
+  /** Must be called for each reply, also a late one. */
+  replyArrived(request: NodeRequest, reply: NodeReply): void {
+    const { clock, trustsNewServer, quarantineMs } = this.settings;
+    if (reply.status === 'quarantined' && !reply.isPending) {
+      const now = clock.monotonic();
+      const isNews = now >= this.#quarantineEndsAt || now + reply.remainingMs > this.#quarantineEndsAt + TOLERANCE_MS;
+      if (isNews) this.#compareAgain();
+    } else if (missesLock(request, reply) && trustsNewServer && quarantineMs > 0) {
+      // Otherwise a new instance could take an emptied server for a new one.
       this.#compareAgain();
-  }
-
-  /** Must be called when a holder's lock is gone. Otherwise a new instance could take an emptied server for a new one. */
-  lockMissed(): void {
-    if (this.settings.trustsNewServer) this.#compareAgain();
+    }
   }
 
   /** Compares now, and returns whether a loss has been reported in the last `withinMs`, or since this call. */
@@ -124,6 +210,11 @@ export class DataWitness {
     return this.#lossReportedAt >= since;
   }
 
+  /** Returns why a renewal must not count: its check-in has failed, so the lock could outlast the entry. */
+  #findUncovered(leaseMs: number): Failure | undefined {
+    return this.#failure && this.#known && !this.rollCall!.covers(leaseMs) ? this.#failure : undefined;
+  }
+
   #holdReplies(): void {
     this.pending ??= new Promise((resolve) => (this.#endPending = resolve));
   }
@@ -131,59 +222,102 @@ export class DataWitness {
   #compareBeforeReplies(): void {
     if (this.pending || this.client.status !== 'ready') return;
     this.#holdReplies();
-    this.#start();
+    this.#start('doubt');
   }
 
   #compareAgain(): void {
-    if (!this.#running && this.client.status === 'ready') this.#start();
+    if (!this.#running && this.client.status === 'ready') this.#start('doubt');
   }
 
-  /** @param isGuarded whether a `fallback` keeps a new server process from deciding */
-  #start(isGuarded = false): void {
+  /** Without a connection, the next one checks in. */
+  #checkIn(occasion: Occasion): void {
+    if (this.#running) this.#isCheckInDue = true;
+    else if (this.client.status === 'ready' && !this.#isClosed) this.#start(occasion);
+  }
+
+  #start(occasion: Occasion): void {
     const end = (failure: Failure | undefined): void => {
       if (failure?.kind === 'cross-slot') this.listener.shardsFound();
       if (this.#running !== running) return;
       if (this.pending) this.#failure = failure;
       this.#endPending?.();
       this.#running = this.pending = this.#endPending = undefined;
+      this.#scheduleNext();
     };
-    const running: Promise<void> = this.#compare(isGuarded).then(
+    this.#occasion = occasion;
+    this.#isCheckInDue = false;
+    const running: Promise<void> = runInBackground(() => this.#compare(occasion)).then(
       () => end(undefined),
       (error: unknown) => end(classify(error)),
     );
     this.#running = running;
   }
 
-  async #compare(isGuarded: boolean): Promise<void> {
-    const { client, settings } = this;
-    const earlier = this.#durability;
-    // The earlier process must have saved each write, and the present one must have loaded the same files.
-    const hasEachWrite = earlier !== undefined && (await readDurability(client)) === earlier;
-    const survives = [isGuarded || settings.waitsForReplicas, isGuarded || hasEachWrite].map(String);
-    const keys = [markerName(settings.root), originName(settings.root)];
-    const sighting = toSighting(await client.eval(this.#script, 2, ...keys, this.#known?.origin ?? '', ...survives));
-    // An instance that writes nothing can't tell its own view of an empty server from a loss.
-    if (sighting.marker !== '') this.#learn(sighting);
-    if (hasEachWrite) return;
-    this.#durability = undefined;
-    if (sighting.hasAppendOnlyFile) void readDurability(client).then((durability) => (this.#durability = durability));
+  /** A comparison also shows the end of a pause, which another instance may have moved. */
+  #scheduleNext(): void {
+    this.#timer.cancel();
+    if (this.#isClosed) return;
+    if (this.#isCheckInDue) return this.#checkIn('check-in');
+    const now = this.settings.clock.monotonic();
+    if (this.rollCall) this.#timer.schedule(now + CHECK_IN_INTERVAL_MS);
+    if (!this.#isPaused) return;
+    const soonest = now + ROLL_CALL_INTERVAL_MS;
+    const isOverdue = this.#quarantineEndsAt <= now;
+    this.#timer.schedule(this.rollCall?.mayEndEarly || isOverdue ? soonest : this.#quarantineEndsAt);
   }
 
-  #learn(present: Sighting): void {
-    const { name, quarantineMs, clock, log, readOnly } = this.settings;
-    const known = this.#known;
+  async #compare(occasion: Occasion): Promise<void> {
+    const { client, settings, rollCall } = this;
+    const [earlier, knownOrigin] = [this.#durability, this.#known?.origin];
+    const isCheckIn = occasion === 'routine' || occasion === 'check-in';
+    // The earlier process must have saved each write, and the present one must have loaded the same files.
+    const hasEachWrite = !isCheckIn && earlier !== undefined && (await readDurability(client)) === earlier;
+    const isGuarded = occasion === 'guarded';
+    const survives = [isGuarded || settings.waitsForReplicas, isGuarded || hasEachWrite].map(String);
+    const keys = [markerName(settings.root), originName(settings.root), ...(rollCall?.keys ?? [])];
+    const checkIn = rollCall?.beginCheckIn(occasion === 'routine');
+    const args = [this.#known?.origin ?? '', ...survives, ...(checkIn ? [JSON.stringify(checkIn.argument)] : [])];
+    const sighting = toSighting(await client.eval(this.#script, keys.length, ...keys, ...args));
+    const { origin, roster } = sighting;
+    const loss = this.#known && !settings.readOnly ? findLoss(this.#known, sighting) : undefined;
+    const mustReclaim = checkIn && roster && rollCall?.checkedIn(checkIn, origin, roster, loss !== undefined);
+    // An instance that writes nothing can't tell its own view of an empty server from a loss.
+    if (sighting.marker !== '') this.#learn(sighting, loss);
+    if (!hasEachWrite && (!isCheckIn || origin !== knownOrigin)) {
+      this.#durability = undefined;
+      if (sighting.hasAppendOnlyFile) void readDurability(client).then((durability) => (this.#durability = durability));
+    }
+    if (!mustReclaim) return;
+    this.#holdReplies();
+    await rollCall?.reclaim(origin);
+  }
+
+  #learn(present: Sighting, loss: Loss | undefined): void {
+    const { name, quarantineMs, clock, log } = this.settings;
+    const [known, wasPaused] = [this.#known, this.#isPaused];
     this.#known = present;
+    if (quarantineMs === 0) return;
     const remainingMs = Math.min(Math.max(0, Number(present.marker) + quarantineMs - present.serverMs), quarantineMs);
     this.#quarantineEndsAt = clock.monotonic() + remainingMs;
-    const loss = known && !readOnly ? findLoss(known, present) : undefined;
+    this.#isPaused = remainingMs > 0;
     if (loss) {
       this.#lossReportedAt = clock.monotonic();
-      log.lost(name, loss, remainingMs, this.listener.hasFallback());
+      log.lost(name, loss, remainingMs, this.listener.hasFallback(), this.#outlook);
     } else if (remainingMs > 0 && present.marker !== known?.marker) log.found(name, remainingMs);
+    if (!wasPaused || this.#isPaused) return;
+    log.ended(name);
+    this.listener.pauseEnded();
+  }
+
+  get #outlook(): Outlook {
+    if (this.rollCall?.mayEndEarly) return 'early end';
+    return this.rollCall?.hasOldRelease && !this.listener.hasFallback() ? 'old release' : undefined;
   }
 }
 
-function findLoss(known: Sighting, present: Sighting): 'all data' | 'latest writes' | undefined {
+type Loss = 'all data' | 'latest writes';
+
+function findLoss(known: Sighting, present: Sighting): Loss | undefined {
   if (present.dataSince !== known.dataSince) return 'all data';
   // Two comparisons can be on their way with the same origin.
   return present.mayLackWrites && present.origin !== known.origin ? 'latest writes' : undefined;
@@ -192,7 +326,7 @@ function findLoss(known: Sighting, present: Sighting): 'all data' | 'latest writ
 /** @throws FailureError */
 function toSighting(reply: unknown): Sighting {
   const parts = Array.isArray(reply) ? reply.map(toText) : [];
-  const [marker, origin, serverMs, mayLackWrites, hasAppendOnlyFile] = parts;
+  const [marker, origin, serverMs, mayLackWrites, hasAppendOnlyFile, roster] = parts;
   if (parts.length === 1 && marker !== undefined) throw new FailureError(classify(marker));
   const dataSince = /^(\d+) \S+ \d+$/.exec(origin ?? '')?.[1];
   if (marker === undefined || !origin || !dataSince) throw new FailureError(unexpectedReply(reply));
@@ -203,5 +337,6 @@ function toSighting(reply: unknown): Sighting {
     serverMs: Number(serverMs),
     mayLackWrites: mayLackWrites === 'true',
     hasAppendOnlyFile: hasAppendOnlyFile === 'true',
+    roster: roster === undefined ? undefined : (JSON.parse(roster) as Roster),
   };
 }

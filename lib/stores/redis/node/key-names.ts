@@ -23,7 +23,8 @@ import type { NodeRequest, NodeVerb } from './lock-node.js';
  *   lock:turn:<process>        the channel for hand-offs to one process
  *   lock:marker                shows that the node has kept its data
  *   lock:origin                which data and which server process the marker belongs to
- *   lock:protocol              the highest protocol version that an instance has used here
+ *   lock:roster                the instances that may hold locks on a single Redis, and the channel for its changes
+ *   lock:protocol              the highest protocol version that an instance without a roll call has used here
  * With a namespace, they begin with `lock:<namespace>:`. Never change them: all versions must exclude each other.
  */
 
@@ -54,6 +55,10 @@ export function markerName(root = ROOT): string {
 
 export function originName(root: string): string {
   return `${root}origin`;
+}
+
+export function rosterName(root: string): string {
+  return `${root}roster`;
 }
 
 export function protocolName(root: string): string {

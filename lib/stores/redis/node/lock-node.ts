@@ -89,8 +89,12 @@ export function reliesOnData(request: NodeRequest, { status }: NodeReply): boole
 }
 
 /** Whether this reply says that the lock of a holder is gone. */
-export function missesLock({ verb }: NodeRequest, { status }: NodeReply): boolean {
-  return status === 'no' && HOLDER_VERBS.has(verb);
+export function missesLock(request: NodeRequest, { status }: NodeReply): boolean {
+  return status === 'no' && isFromHolder(request);
+}
+
+export function isFromHolder({ verb }: NodeRequest): boolean {
+  return HOLDER_VERBS.has(verb);
 }
 
 const HOLDER_VERBS = new Set<NodeVerb>(['renew', 'renewShared', 'release', 'unshare', 'markDone', 'transfer']);
@@ -217,6 +221,8 @@ export interface LockNode extends PrimaryNode {
   configurationError?(): Failure | undefined;
   /** As in `LockStore`. */
   reportDataLoss?(withinMs: number): Promise<boolean>;
+  /** Tells the holder, so that it doesn't write the lock back after a restart. Never rejects. */
+  announceForcedRelease?(key: string, owner: string): Promise<void>;
   /** The replicas of its primaries, as last seen. Empty if it has none, and needs none. */
   readonly replicas?: readonly ReplicaHealth[];
   /** Updates `replicas`, and returns why they keep the node from granting locks, if they do. Never rejects. */

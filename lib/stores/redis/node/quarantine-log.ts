@@ -3,6 +3,15 @@ import { formatDuration } from '../../../common/format-duration.js';
 import type { Clock } from '../../../common/runtime.js';
 import { describeDataLoss } from '../../support/data-loss.js';
 
+/** What a roll call can do about a pause. */
+export type Outlook = 'early end' | 'old release' | undefined;
+
+const OUTLOOKS = {
+  'early end': ' The pause ends sooner if all instances reclaim their locks.',
+  'old release':
+    ' The pause could end sooner, but version 0.10.0 or earlier has used this data. Once no such instance runs any more, set `allUpgraded: true`.',
+};
+
 /** Logs the quarantines of the nodes of one store. Those that are found at startup share one line. */
 export class QuarantineLog {
   /** When the quarantine of each node ends, on the monotonic clock. Undefined after the startup. */
@@ -21,8 +30,15 @@ export class QuarantineLog {
   }
 
   /** Reports that a node lacks what this instance has known, or may do so. */
-  lost(node: string, loss: 'all data' | 'latest writes', remainingMs: number, hasFallback: boolean): void {
-    const pause = remainingMs > 0 ? ` ${this.#describePause('It grants', remainingMs)}` : '';
+  lost(
+    node: string,
+    loss: 'all data' | 'latest writes',
+    remainingMs: number,
+    hasFallback: boolean,
+    outlook?: Outlook,
+  ): void {
+    const remark = outlook ? OUTLOOKS[outlook] : '';
+    const pause = remainingMs > 0 ? ` ${this.#describePause('It grants', remainingMs)}${remark}` : '';
     const subject = `Redis node ${node}`;
     if (loss === 'latest writes')
       this.log(`${subject} has restarted or was replaced, and may lack the latest writes.${pause}`);

@@ -45,8 +45,9 @@ end`;
  * script would make the client reconnect without end.
  *
  * INFO runs in the script, so that the answer comes from the server that has the data, and not from a proxy.
+ * @param checkIn the part of the roll call, whose reply comes last
  */
-export const compareOrigin = ({ trustsNewServer, readOnly }: QuarantineRules): string => `
+export const compareOrigin = ({ trustsNewServer, readOnly }: QuarantineRules, checkIn = ''): string => `
 local PATTERN = '^(%d+) (%S+) (%d+)$'
 local knownData, knownRun, knownRunSince = string.match(ARGV[1], PATTERN)
 local survivesPromotion, survivesRestart = ARGV[2] == 'true', ARGV[3] == 'true'
@@ -62,6 +63,7 @@ local dataSince, run, runSince = string.match(startedMs and oldOrigin or '', PAT
 startedMs = startedMs or ${trustsNewServer ? '-nowMs' : 'nowMs'}
 dataSince, runSince = tonumber(dataSince) or math.abs(startedMs), tonumber(runSince) or nowMs
 local presentRun = field('run_id')
+local oldRun = run
 if presentRun and presentRun ~= run then run, runSince = presentRun, nowMs end
 
 local mayLackWrites = false
@@ -85,12 +87,14 @@ if knownData then
 end
 
 startedMs = math.min(startedMs, nowMs)
-local marker, origin = string.format('%.0f', startedMs), string.format('%.0f %s %.0f', dataSince, run or '-', runSince)
-if ${!readOnly} and (marker ~= oldMarker or origin ~= oldOrigin) then
+local origin = string.format('%.0f %s %.0f', dataSince, run or '-', runSince)
+local storedOrigin, rosterReply = origin, nil${checkIn}
+local marker = string.format('%.0f', startedMs)
+if ${!readOnly} and (marker ~= oldMarker or storedOrigin ~= oldOrigin) then
   local reply = redis.pcall('SET', KEYS[1], marker)
   if type(reply) == 'table' and reply.err then return { reply.err } end
-  redis.call('SET', KEYS[2], origin)
+  redis.call('SET', KEYS[2], storedOrigin)
 elseif not oldMarker then
   marker = ''
 end
-return { marker, origin, string.format('%.0f', nowMs), tostring(mayLackWrites), tostring(field('aof_enabled') == '1') }`;
+return { marker, origin, string.format('%.0f', nowMs), tostring(mayLackWrites), tostring(field('aof_enabled') == '1'), rosterReply }`;

@@ -93,12 +93,12 @@ export class ReplyParser {
         return value === minToken;
       case 'renew':
       case 'release':
+      case 'transfer':
         return value >= 0;
       case 'inspect':
       case 'isDone':
       case 'ping':
         return false;
-      case 'transfer':
       case 'undo':
       case 'leave':
       case 'repair':
@@ -251,6 +251,10 @@ function describe(reply: unknown): string {
 
 /** Stands before the owner of a lock that was released, but stays taken for its `minHold`. */
 const RELEASED = 'released/';
+
+export function toReleasedValue(owner: string): string {
+  return RELEASED + owner;
+}
 
 /** Reads the value of a lock: its owner, and whether the owner has released it. */
 export function parseOwner(value: string): { readonly owner: string; readonly released?: true } {

@@ -17,8 +17,9 @@ export interface MissingPermissions {
 }
 
 /**
- * Runs all commands of the lock scripts on keys that don't exist, with an empty message. Redis still refuses what the
- * user may not do. For a server of a Cluster, the keys are arguments, because it may not have their slot. They must
+ * Runs all commands of the lock scripts on keys that don't exist. Redis still refuses what the user may not do. The
+ * message is not empty, because that shows a release without a roll call.
+ * For a server of a Cluster, the keys are arguments, because it may not have their slot. They must
  * share a slot even then: after a command across slots in a script, Valkey 9 fails the scripts of all clients.
  */
 const PROBE = `
@@ -34,7 +35,7 @@ try('PTTL', keys[1])
 try('PEXPIRE', keys[1], 1)
 try('TIME')
 if keys[3] then try('GET', keys[3]) end
-try('PUBLISH', ARGV[1], '')
+try('PUBLISH', ARGV[1], 'probe')
 return refusals`;
 const PROBE_SHA = createHash('sha1').update(PROBE).digest('hex');
 

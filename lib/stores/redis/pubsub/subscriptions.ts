@@ -26,6 +26,7 @@ export class Subscriptions {
   #stopReconnecting: (() => void) | undefined;
   #hangDetector: HangDetector | undefined;
   #isClosed = false;
+  readonly #firstAttempt = Promise.withResolvers<void>();
 
   constructor(
     private readonly client: RedisClient,
@@ -38,7 +39,12 @@ export class Subscriptions {
 
   subscribe(channel: string, listener: MessageListener): void {
     this.#listeners.set(channel, listener);
-    this.#sendSubscribe(channel);
+    void this.#sendSubscribe(channel);
+  }
+
+  /** Resolves when the first subscriptions work, or have failed once. */
+  whenTried(): Promise<void> {
+    return this.#subscriber ? this.#firstAttempt.promise : Promise.resolve();
   }
 
   hasSubscription(channel: string): boolean {
@@ -65,6 +71,7 @@ export class Subscriptions {
    * tells them to leave, because they send no command that a replica refuses.
    */
   followClient(): void {
+    if (!this.#subscriber) for (const channel of this.#listeners.keys()) void this.#sendSubscribe(channel);
     // The client of a Cluster moves its subscriptions itself.
     if (this.#subscriber?.status !== 'ready' || this.#subscriber.isCluster) return;
     this.#confirmed.clear();
@@ -77,20 +84,29 @@ export class Subscriptions {
   };
 
   close(): void {
-    if (this.#subscriber?.isCluster) this.client.off('-node', this.#followCluster);
     this.#isClosed = true;
     this.#listeners.clear();
+    this.#disconnect();
+  }
+
+  /** Also follows a client that the application closes, because this connection would keep the process alive. */
+  readonly #disconnect = (): void => {
+    const subscriber = this.#subscriber;
+    if (!subscriber) return;
+    if (subscriber.isCluster) this.client.off('-node', this.#followCluster);
+    this.client.off('end', this.#disconnect);
+    this.#subscriber = undefined;
     this.#confirmed.clear();
     this.#stopReconnecting?.();
     this.#hangDetector?.stop();
-    this.#subscriber?.disconnect();
-  }
+    subscriber.disconnect();
+  };
 
   /** Subscribes to one channel at a time, because the user may have access to only some of them. */
-  #sendSubscribe(channel: string): void {
+  async #sendSubscribe(channel: string): Promise<void> {
     const subscriber = (this.#subscriber ??= runInBackground(() => this.#connect()));
     if (subscriber?.status !== 'ready') return;
-    subscriber.subscribe(channel).then(
+    await subscriber.subscribe(channel).then(
       (count) => {
         const listener = this.#listeners.get(channel);
         // The server replies with the number of subscriptions. Any other reply does not confirm this one.
@@ -120,14 +136,19 @@ export class Subscriptions {
     if (!subscriber.isCluster) this.#hangDetector = new HangDetector(subscriber, this.timers);
     else client.on('-node', this.#followCluster);
     this.#stopReconnecting = reconnectAfterFailover(subscriber);
+    client.on('end', this.#disconnect);
     subscriber.on('error', (error: unknown) => {
+      this.#firstAttempt.resolve();
       const { reason, kind } = classify(error);
       // In all other cases, the connection for lock commands reports the same error.
       if (kind === 'login' && client.status === 'ready') this.onDenied(`${NEW_LOGIN_REFUSED} (${reason})`);
     });
     subscriber.on('message', (channel: string, message: string) => this.#listeners.get(channel)?.(message));
-    subscriber.on('close', () => this.#confirmed.clear());
-    subscriber.on('ready', () => [...this.#listeners.keys()].forEach((channel) => this.#sendSubscribe(channel)));
+    subscriber.on('close', () => subscriber === this.#subscriber && this.#confirmed.clear());
+    subscriber.on('ready', () => {
+      const attempts = [...this.#listeners.keys()].map((channel) => this.#sendSubscribe(channel));
+      void Promise.allSettled(attempts).then(() => this.#firstAttempt.resolve());
+    });
     return subscriber;
   }
 }

@@ -124,6 +124,12 @@ export async function forceRelease(group: NodeGroup, key: string, expectedOwner?
     (value) => expectedOwner === undefined || parseOwner(value).owner === expectedOwner,
   );
   if (owners.length === 0 && !view.isCertain) throw new LockUnavailableError(key, view.failures);
-  const released = await Promise.all(owners.map((owner) => new ForceReleaseRequest(group, key, owner).send()));
+  const release = async (value: string): Promise<boolean> => {
+    const isReleased = await new ForceReleaseRequest(group, key, value).send();
+    if (isReleased && group.nodes.length === 1)
+      await group.nodes[0]!.announceForcedRelease?.(key, parseOwner(value).owner);
+    return isReleased;
+  };
+  const released = await Promise.all(owners.map(release));
   return released.includes(true);
 }

@@ -38,8 +38,11 @@ export class RedisData implements ServerData {
   async #read(key: string): Promise<Entry> {
     if ((await this.client.type(key)) === 'hash') return { hash: await this.client.hgetall(key) };
     const value = await this.client.get(key);
+    // The zero that a roll call puts before the origin is no part of its time.
     if (MARKER_AND_ORIGIN.test(key))
-      return { value: shiftTimes(value!, clockOffsetMs()).replace(await this.runId(), '<run id>') };
+      return {
+        value: shiftTimes(value!.replace(/^0(?=\d)/, ''), clockOffsetMs()).replace(await this.runId(), '<run id>'),
+      };
     if (!LOGS.test(key)) return { value };
     return { logs: mapValues(JSON.parse(value!), ([expiry, ...log]) => [fromServerTime(expiry), ...log]) };
   }

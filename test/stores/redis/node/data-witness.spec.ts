@@ -68,10 +68,13 @@ const LOSSES = [
   ['a restart from a snapshot', crashWithSnapshot, MAY_LACK_WRITES],
 ] as const;
 
-it('The holder of a lock that outlasts the pause learns of its loss right after a restart', async () => {
+it("The holder of a lock that outlasts the pause learns of its loss right after a restart, if it can't reclaim the lock", async () => {
   const server = await start();
   const { store } = await open(server.url);
-  const lock = await new LockManager(store, { log: { warn: () => undefined } }).acquire('a', { ttl: '1d' });
+  const lock = await new LockManager(store, { log: { warn: () => undefined } }).acquire('a', {
+    ttl: '1d',
+    mode: 'shared',
+  });
   await server.restart();
   await eventually(() => expect(lock.signal.reason).toMatchObject({ reason: 'taken' }));
 });
@@ -215,6 +218,8 @@ describe('One Redis', () => {
   it('sends one command for each lock, and warns of no long lock', async () => {
     const server = await start();
     const instance = await open(server.url, { ttlMs: 1000 });
+    // The first long lock extends the entry in the roster.
+    await instance.ask();
     await on(server, (redis) => redis.config('RESETSTAT'));
     for (let round = 0; round < 20; round++) await instance.ask();
     const stats = await on(server, (redis) => redis.info('commandstats'));

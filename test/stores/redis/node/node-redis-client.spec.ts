@@ -126,9 +126,12 @@ describe('A client of node-redis', () => {
     await expect(refused).rejects.toThrow(/createClient\(\) or createCluster\(\), version 5\.9 or later/);
   });
 
-  it('for a Cluster is refused with a quarantine, or with {} in the key prefix', async () => {
+  it('for a Cluster is refused with a quarantine beside other nodes, or with {} in the key prefix', async () => {
     const rootNodes = [{ url: server.url }];
-    const withQuarantine = lab.createManager({ nodes: [createCluster({ rootNodes })], quarantine: '1s' });
+    const withQuarantine = lab.createManager({
+      nodes: [createCluster({ rootNodes }), server.url, 'redis://127.0.0.1:1'],
+      quarantine: '1s',
+    });
     await expect(withQuarantine).rejects.toThrow(/quarantine "1000 ms": a Cluster does not support it/);
     const torn = lab.createManager({ nodes: [createCluster({ rootNodes, keyPrefix: 'app{}:' })] });
     await expect(torn).rejects.toThrow(/keyPrefix "app\{\}:".*different slots/);

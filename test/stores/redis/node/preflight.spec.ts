@@ -227,12 +227,12 @@ describe('The Redis version', () => {
 });
 
 describe('The preflight check', () => {
-  it('sends no commands after startup, and leaves only the protocol version, the marker and the origin behind', async () => {
+  it('sends no commands after startup, and leaves only the roster, the marker and the origin behind', async () => {
     const [one] = servers as [RedisServer];
     await withAdmin(one, (redis) => redis.flushall());
     const store = await open([one.url]);
     expect(await withAdmin(one, (redis) => redis.keys('*'))).toEqual(
-      expect.arrayOf(expect.stringMatching(/^lock:(protocol|marker|origin)$/)),
+      expect.arrayOf(expect.stringMatching(/^lock:(roster|marker|origin)$/)),
     );
     await withAdmin(one, (redis) => redis.config('RESETSTAT'));
     for (let round = 0; round < 50; round++) {
@@ -352,11 +352,13 @@ describe('A user without permission for', () => {
 describe('A server that other versions of the module use', () => {
   const PROTOCOL = 'lock:protocol';
 
-  it('records the protocol version, and accepts the previous and the next one', async () => {
+  it('records the protocol version only without a roll call, and accepts the previous and the next one', async () => {
     const [server] = servers as [RedisServer];
     await withAdmin(server, async (redis) => {
       await redis.del(PROTOCOL);
       await open([server.url]);
+      expect(await redis.get(PROTOCOL)).toBeNull();
+      await open(servers.slice(0, 3).map(({ url }) => url));
       expect(await redis.get(PROTOCOL)).toBe(String(PROTOCOL_VERSION));
       expect(await checkProtocol(redis, 'lock:', false, PROTOCOL_VERSION + 1)).toBe(PROTOCOL_VERSION);
       expect(await redis.get(PROTOCOL)).toBe(String(PROTOCOL_VERSION + 1));

@@ -20,7 +20,7 @@ import {
 const { lab, servers } = setUpRedisNodes();
 const NONE = [null, null, null];
 const MARKER = 'lock:marker';
-const PERMANENT = [MARKER, 'lock:origin', 'lock:protocol'];
+const PERMANENT = [MARKER, 'lock:origin', 'lock:roster', 'lock:protocol'];
 
 /** Locks the key on one node only, like a partial attempt of another process. */
 const occupy = (server: RedisServer, key: string): Promise<unknown> =>

@@ -1,6 +1,5 @@
 import { FailureError, type Failure } from '../../../../lib/common/failure.js';
 import { DataWitness } from '../../../../lib/stores/redis/node/data-witness.js';
-import { missesLock, reliesOnData } from '../../../../lib/stores/redis/node/lock-node.js';
 import type { NodeReply, NodeRequest } from '../../../../lib/stores/redis/node/lock-node.js';
 import { QuarantineLog } from '../../../../lib/stores/redis/node/quarantine-log.js';
 import type { RedisClient } from '../../../../lib/stores/redis/redis-client.js';
@@ -127,7 +126,15 @@ export class WitnessConnection extends NodeConnection {
     this.#witness = new DataWitness(
       client as unknown as RedisClient,
       { ...rules, name, root: 'lock:', clock, log: new QuarantineLog(1, clock, () => undefined) },
-      { hasFallback: () => false, fallbackNoticesRestart: () => false, shardsFound: () => undefined },
+      {
+        hasFallback: () => false,
+        fallbackNoticesRestart: () => false,
+        shardsFound: () => undefined,
+        pauseEnded: () => undefined,
+        writeBack: async () => undefined,
+      },
+      // Without a roll call, its timer only logs the end of a pause.
+      { start: () => () => undefined },
     );
     this.#witness.connected();
     answersAtOnce = false;
@@ -147,7 +154,7 @@ export class WitnessConnection extends NodeConnection {
 
   protected override prepare(request: NodeRequest): () => NodeReply {
     const { marker } = this.#witness;
-    this.#witness.retryIfFailed();
+    this.#witness.beforeRequest(request);
     return () => {
       if (this.#awaitsComparison) this.#servedEarly.add(request);
       return this.redis.serveWithMarker(request, marker);
@@ -162,8 +169,7 @@ export class WitnessConnection extends NodeConnection {
   ): void {
     const witness = this.#witness;
     if (witness.pending) return void witness.pending.then(() => this.screen(request, reply, deliver, true));
-    if (reply.status === 'quarantined') witness.quarantineFound(reply.remainingMs);
-    else if (missesLock(request, reply)) witness.lockMissed();
-    deliver((reliesOnData(request, reply) ? witness.findObjection(isEarly) : undefined) ?? reply);
+    witness.replyArrived(request, reply);
+    deliver(witness.screen(request, reply, { isEarly, stamp: undefined }));
   }
 }

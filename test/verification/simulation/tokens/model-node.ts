@@ -229,7 +229,7 @@ export class ModelNode {
     this.write(this.locks, key, newOwner!, ttlMs);
     const fence = this.read(this.fences, key);
     if (fence !== undefined) this.#extendFence(key, fence, ttlMs);
-    return DONE;
+    return { status: 'yes', token: fence ?? 0 };
   }
 
   protected release({ key, owner, ttlMs, alwaysPublishes }: NodeRequest): NodeReply {

@@ -172,7 +172,7 @@ describe('A key on a single Redis', () => {
     const holder = await (await createManager(prefixed('lock:{app}:'))).acquire(key);
     const next = (await createManager(prefixed('lock:{app}:'), sleepy)).acquire(key, { wait: '60s' });
     await eventually(async () => expect(await redis.get(`lock:{app}:${releaseChannel(key)}`)).toMatch(/\/\d+\/\S+$/));
-    const channels = (await redis.pubsub('CHANNELS', 'lock:{app}:lock:turn:*')) as string[];
+    const channels = (await redis.pubsub('CHANNELS', 'lock:{app}:lock:turn:?*')) as string[];
     expect(channels).toHaveLength(1);
     await holder.release();
     expect(await (await next).release()).toBe(true);

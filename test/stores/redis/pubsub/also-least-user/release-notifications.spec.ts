@@ -184,7 +184,7 @@ describe.each([1, 3])('Release notifications of %i node(s)', (count) => {
     expect(await (await next).release()).toBe(true);
   });
 
-  it('need a connection only when a caller waits, and leave no subscription behind', async () => {
+  it('need a connection only for a roll call or when a caller waits, and leave no subscription behind', async () => {
     const waiter = await store();
     const clients = async (): Promise<number> => {
       const redis = new Redis(servers[0]!.port, '127.0.0.1');
@@ -192,7 +192,7 @@ describe.each([1, 3])('Release notifications of %i node(s)', (count) => {
       redis.disconnect();
       return list.split('\n').filter((line) => line.includes('nestjs-fenced-lock')).length;
     };
-    expect(await clients()).toBe(1);
+    expect(await clients()).toBe(servers.length === 1 ? 2 : 1);
     const key = freshKey();
     const { stop } = await listening(waiter, key);
     expect(await clients()).toBe(2);

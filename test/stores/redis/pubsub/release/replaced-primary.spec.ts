@@ -17,7 +17,7 @@ async function startGroup(): Promise<RedisReplicas> {
   return group;
 }
 
-const handOffChannels = (server: RedisServer) => on(server, (redis) => redis.pubsub('CHANNELS', 'lock:turn:*'));
+const handOffChannels = (server: RedisServer) => on(server, (redis) => redis.pubsub('CHANNELS', 'lock:turn:?*'));
 const whenQueued = (server: RedisServer, key: string) =>
   eventually(async () => expect(await on(server, (redis) => redis.get(releaseChannel(key)))).toBeTruthy());
 

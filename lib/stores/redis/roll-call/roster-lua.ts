@@ -1,0 +1,151 @@
+import { CLOCK, fenceLifetime } from '../node/lua.js';
+
+/*
+ * The roster lists the instances that may hold locks on one Redis. It is a JSON object:
+ * - `entries` has the time until which each instance counts, in ms since 1970.
+ * - `origin` is the origin to which `reported` and `wasOpen` belong, so that those of a snapshot count for nothing.
+ * - `reported` has the instances that have reclaimed all their locks.
+ * - `wasOpen` says that this origin may have granted locks, or was flushed. Its pause then allows no reclaim and no
+ *   early end.
+ * - `hasOldRelease` says that an instance without a roll call has used the data. Such an instance is in no roster.
+ *
+ * Releases up to 0.10.0 leave two traces. They write the key `protocol` with each connection, which instances with a roll
+ * call leave alone. And their comparison removes the zero that a roll call puts before the origin.
+ */
+
+/** The entry for instances that nobody can name. It never reports, and so keeps the full pause. */
+export const UNKNOWN = '?';
+/** An instance that has only just heard of a join gets this time to add it to the roster. */
+export const SHORTEST_PAUSE_MS = 2000;
+/** Each check-in reads and writes the whole roster. */
+const MOST_ENTRIES = 100;
+
+/** The messages on the channel of the roster begin with one of these. */
+export const JOINED = 'joined ';
+export const LEFT = 'left';
+export const RELEASED = 'released ';
+
+/** The last argument of a comparison with a roll call, as JSON. */
+export interface CheckIn {
+  readonly id: string;
+  /** How long its entry must last from now on. */
+  readonly lifetimeMs: number;
+  readonly quarantineMs: number;
+  /** The ids that the instance knows, with spaces between them. They are added if the origin has changed. */
+  readonly copy: string;
+  readonly knowsOldRelease: boolean;
+  /** The origin on which the instance has nothing left to reclaim. Otherwise empty. */
+  readonly reportsFor: string;
+  /** Whether an old release may have connected since the last check-in. Otherwise the script saves a command. */
+  readonly readsProtocol: boolean;
+  /** Whether the user says that no old release is left. */
+  readonly forgetsOldRelease: boolean;
+}
+
+/** What a check-in returns, as JSON. */
+export interface Roster {
+  /** With spaces between them. */
+  readonly ids: string;
+  readonly hasOldRelease: boolean;
+  readonly mayReclaim: boolean;
+  /** Whether the pause ends when all these instances have reported. */
+  readonly mayEndEarly: boolean;
+}
+
+/**
+ * Continues `compareOrigin` before that writes, and uses its variables. It sets `startedMs` to 0 to end the pause, and
+ * sets `rosterReply` and `storedOrigin`. The third key is the roster, and the fourth is `protocol`.
+ */
+export const CHECK_IN = `
+local me, oldRoster = cjson.decode(ARGV[4]), redis.call('GET', KEYS[3])
+local roster = oldRoster and cjson.decode(oldRoster) or { entries = {} }
+local isPaused = startedMs + me.quarantineMs > nowMs
+local hasChanged = knownData and ARGV[1] ~= origin
+local isFirstOnOrigin = roster.origin ~= origin
+if isFirstOnOrigin then roster.origin, roster.reported, roster.wasOpen = origin, {}, oldRun == run end
+-- Without run ids, a restart can't be told from a flush.
+local mayBeFlushed = hasChanged and (not presentRun or knownRun == '-' or knownRun == presentRun)
+roster.wasOpen = roster.wasOpen or mayBeFlushed or not isPaused
+
+local count, joined = 0, {}
+for id, untilMs in pairs(roster.entries) do
+  if untilMs <= nowMs and (isFirstOnOrigin or not isPaused) then roster.entries[id] = nil else count = count + 1 end
+end
+local function enter(id, untilMs)
+  if not roster.entries[id] and count >= ${MOST_ENTRIES} then id = '${UNKNOWN}' end
+  if not roster.entries[id] then count, joined[#joined + 1] = count + 1, id end
+  roster.entries[id] = math.max(roster.entries[id] or 0, untilMs)
+end
+enter(me.id, nowMs + me.lifetimeMs)
+-- These entries end with the pause. Otherwise each restart would revive a crashed instance.
+local pauseEndMs = math.max(startedMs, runSince) + me.quarantineMs
+if hasChanged then for id in string.gmatch(me.copy, '%S+') do enter(id, pauseEndMs) end end
+if mayBeFlushed or (isPaused and isFirstOnOrigin and not knownData) then enter('${UNKNOWN}', pauseEndMs) end
+
+local hasTrace = oldOrigin and string.sub(oldOrigin, 1, 1) ~= '0'
+local hasProtocol = me.readsProtocol and redis.call('GET', KEYS[4]) == '1'
+if me.forgetsOldRelease then
+  if hasProtocol then redis.pcall('DEL', KEYS[4]) end
+  roster.hasOldRelease = false
+elseif not roster.hasOldRelease and (hasTrace or hasProtocol or (hasChanged and me.knowsOldRelease)) then
+  roster.hasOldRelease, joined[#joined + 1] = true, '${UNKNOWN}'
+end
+
+roster.reported[me.id] = me.reportsFor == origin or nil
+local mayEndEarly = not (roster.wasOpen or roster.hasOldRelease or roster.entries['${UNKNOWN}'])
+local ids, isComplete = {}, mayEndEarly and nowMs >= startedMs + ${SHORTEST_PAUSE_MS}
+for id in pairs(roster.entries) do
+  ids[#ids + 1], isComplete = id, isComplete and roster.reported[id]
+end
+if isComplete then startedMs, roster.wasOpen, mayEndEarly = 0, true, false end
+
+local written = redis.pcall('SET', KEYS[3], cjson.encode(roster))
+if type(written) == 'table' and written.err then
+  -- Held locks need their entry while the memory is full. After a write that needs none, Redis refuses no command.
+  redis.pcall('PEXPIRE', KEYS[3], '1000000000000')
+  written = redis.pcall('SET', KEYS[3], cjson.encode(roster))
+  if type(written) == 'table' and written.err then return { written.err } end
+end
+if #joined > 0 then redis.pcall('PUBLISH', KEYS[3], '${JOINED}' .. table.concat(joined, ' ')) end
+storedOrigin = '0' .. origin
+rosterReply = cjson.encode({
+  ids = table.concat(ids, ' '),
+  hasOldRelease = roster.hasOldRelease == true,
+  mayReclaim = not roster.wasOpen,
+  mayEndEarly = mayEndEarly,
+})`;
+
+/** Removes the entry of an instance. It doesn't compare, because a test may flush Redis before it closes its application. */
+export const LEAVE = `
+local roster = cjson.decode(redis.call('GET', KEYS[1]) or '{"entries":{}}')
+if not roster.entries[ARGV[1]] then return 0 end
+roster.entries[ARGV[1]] = nil
+redis.call('SET', KEYS[1], cjson.encode(roster))
+redis.pcall('PUBLISH', KEYS[1], '${LEFT}')
+return 1`;
+
+/** The channel is a key, so that the client adds its prefix. */
+export const PUBLISH = "redis.pcall('PUBLISH', KEYS[1], ARGV[1]) return 0";
+
+/**
+ * Writes locks back, over whatever a snapshot has, unless the key has had a later holder. Returns a text with a `1` for
+ * each lock that it has written, and a `0` for the others.
+ *
+ * The keys are the roster and the marker, and then each lock and its fence. The arguments are the origin, the quarantine
+ * and the retention of fences, and then the value, the token and the time of each lock.
+ */
+export const RECLAIM = `local now${CLOCK}
+local roster = cjson.decode(redis.call('GET', KEYS[1]) or '{}')
+local isPaused = ((tonumber(redis.call('GET', KEYS[2]) or '') or 0) + ARGV[2]) * 1000 > now
+local isAllowed, results = isPaused and roster.origin == ARGV[1] and not roster.wasOpen, {}
+for index = 1, (#KEYS - 2) / 2 do
+  local lock, fence = KEYS[2 * index + 1], KEYS[2 * index + 2]
+  local value, token, lockMs = ARGV[3 * index + 1], ARGV[3 * index + 2], ARGV[3 * index + 3]
+  results[index] = '0'
+  if isAllowed and tonumber(redis.call('GET', fence) or 0) <= tonumber(token) then
+    redis.call('SET', lock, value, 'PX', lockMs)
+    redis.call('SET', fence, token, 'PX', string.format('%.0f', ${fenceLifetime('token', 'ARGV[3] + lockMs')}))
+    results[index] = '1'
+  end
+end
+return table.concat(results)`;
