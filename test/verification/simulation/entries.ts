@@ -3,7 +3,8 @@
  *
  * - Two leases of a key are never valid at the same time, as their holders calculate them, if the speeds of the clocks
  *   differ by at most 1 %. A paused process still relies on its lock.
- * - A confirmed `minHold` counts as a lease in the campaigns `tokens` and `failover`.
+ * - A confirmed `minHold` counts as a lease in the campaigns `tokens`, `failover` and `restarts`.
+ * - A roll call undoes no forced release that the holder has heard of. Among healthy instances, it keeps each lock.
  * - A key has at most as many holders as slots, also while instances use different numbers.
  * - An exclusive holder has no other holder beside it.
  * - `onLeadershipLost` runs for each leadership, and has ended before the next leader starts, unless the lock was lost.
@@ -32,6 +33,8 @@ import * as failover from './failover/scenarios.js';
 import { simulate as simulateFailover } from './failover/simulation.js';
 import * as manager from './manager/scenarios.js';
 import { simulate as simulateManager } from './manager/simulation.js';
+import * as restarts from './restarts/scenarios.js';
+import { simulate as simulateRestarts } from './restarts/simulation.js';
 import * as stories from './stories/scenarios.js';
 import { simulate as simulateStory } from './stories/simulation.js';
 import * as tokens from './tokens/scenarios.js';
@@ -87,5 +90,6 @@ export const ENTRIES: readonly Entry[] = [
   ...entries('tokens', simulateTokens, tokens),
   ...entries('manager', simulateManager, manager),
   ...entries('failover', simulateFailover, failover),
+  ...entries('restarts', simulateRestarts, restarts),
   ...entries('stories', simulateStory, stories),
 ];

@@ -5,6 +5,8 @@ import type { RunResult } from './campaign.js';
 import * as failover from './failover/scenarios.js';
 import type { FailoverRunResult } from './failover/simulation.js';
 import * as manager from './manager/scenarios.js';
+import * as restarts from './restarts/scenarios.js';
+import type { RestartsRunResult } from './restarts/simulation.js';
 import * as tokens from './tokens/scenarios.js';
 
 const call = inPlainNode<typeof import('./run-scenario.js')>(new URL('./run-scenario.ts', import.meta.url));
@@ -70,6 +72,17 @@ describe('Simulation of lock managers on Redlock, with process pauses, suspended
     const first = await trace();
     expect(first.length).toBeGreaterThan(5);
     expect(await trace()).toEqual(first);
+  });
+});
+
+describe('Simulation of the roll call, with restarts, snapshots, and instances that join, freeze and leave', () => {
+  testCampaign({
+    scenarios: restarts,
+    minGrantsPerRun: 4,
+    checkCoverage: (runs: readonly RestartsRunResult[], scenario) => {
+      expect(runs.some(({ reclaims }) => reclaims > 0)).toBe(true);
+      if (scenario.includes('healthy')) expect(runs.some(({ earlyEnds }) => earlyEnds > 0)).toBe(true);
+    },
   });
 });
 
