@@ -5,6 +5,7 @@ import createRunFolder from '../../../support/jest/run-folder.mjs';
 import { measureBlockedLoop } from '../blocked/report.js';
 import { LabServers } from '../lab-servers.js';
 import { measurePauses } from '../replicas/pauses.js';
+import { measureRestarts } from '../restarts/report.js';
 import { measureSilentServers } from '../silent/report.js';
 import { ADAPTERS, adapterOf, type Adapter } from './adapters.js';
 import { type ExperimentResult, runExperiment } from './run-experiment.js';
@@ -33,7 +34,7 @@ export function line({ fault, adapter, findings: f, violations }: ExperimentResu
 
 /**
  * `npm run faults [-- --only <fault> --with <library>]`. Both options can be repeated. Without `--with`, this package and its mutations run, and with `--peers` also other packages. `--write` saves
- * the results and renders docs/reports/reliability.md. With `--with`, it replaces only the columns of these libraries. `--resume` continues a stopped run, and `--render` only renders. `--replicas` runs the experiments with replaced primaries instead, `--silent` those with silent servers, and `--blocked` those with a blocked event loop.
+ * the results and renders docs/reports/reliability.md. With `--with`, it replaces only the columns of these libraries. `--resume` continues a stopped run, and `--render` only renders. `--replicas` runs the experiments with replaced primaries instead, `--restarts` those with the roll call, `--silent` those with silent servers, and `--blocked` those with a blocked event loop.
  * The exit code is 1 if this package violates a limit or a mutation is not detected.
  *
  * Each experiment first runs without a fault, which gives the usual throughput. Each worker reaches the servers through
@@ -56,6 +57,7 @@ const { values } = parseArgs({
     replicas: flag,
     silent: flag,
     blocked: flag,
+    restarts: flag,
     write: flag,
     resume: flag,
     render: flag,
@@ -134,6 +136,8 @@ if (values.replicas) {
   if (!(await measurePauses(values.write))) process.exitCode = 1;
 } else if (values.silent) {
   if (!(await measureSilentServers(values))) process.exitCode = 1;
+} else if (values.restarts) {
+  if (!(await measureRestarts(values.write))) process.exitCode = 1;
 } else if (values.blocked) {
   if (!(await measureBlockedLoop(values))) process.exitCode = 1;
 } else {
