@@ -147,7 +147,7 @@ export class RollCall {
       quarantineMs,
       copy: [copy?.roster.ids, ...this.#heard.keys(), knowsAll ? '' : UNKNOWN].join(' '),
       knowsOldRelease: this.hasOldRelease,
-      reportsFor: copy && this.isReadyToReport(copy.origin) ? copy.origin : '',
+      reportsFor: copy && this.#isReadyToReport(copy.origin) ? copy.origin : '',
       readsProtocol: !isRoutine || this.#heard.size > 0 || !copy?.sent.wasListening,
       forgetsOldRelease: allUpgraded && !copy,
     };
@@ -163,7 +163,7 @@ export class RollCall {
     const mayReclaim = roster.mayReclaim && !this.listener.hasFallback();
     // A flush may be deliberate, so a later restart must not bring these locks back.
     if (isLoss && !mayReclaim) this.grants.revokeAll(this.settings.clock.monotonic());
-    if (roster.mayEndEarly && this.#writeBack?.origin !== origin) this.#startWriteBack(origin);
+    if (mayReclaim && this.#writeBack?.origin !== origin) this.#startWriteBack(origin);
     const hasLocksToReclaim = this.#findLocksToReclaim(origin).length > 0;
     return mayReclaim && (isNewOrigin || hasLocksToReclaim);
   }
@@ -199,7 +199,7 @@ export class RollCall {
   }
 
   /** Whether each lock of this instance is reclaimed, released or expired, and everything else is written back. */
-  protected isReadyToReport(origin: string): boolean {
+  #isReadyToReport(origin: string): boolean {
     if (this.#writeBack?.origin !== origin || !this.#writeBack.isDone || this.listener.hasFallback()) return false;
     return this.grants
       .findValid(this.settings.clock.monotonic())

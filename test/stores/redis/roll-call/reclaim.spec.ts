@@ -33,10 +33,12 @@ describe('After a restart of one Redis', () => {
     expect(await other.locks.inspect('mail')).toMatchObject({ released: true });
     expect(await Promise.all(locks.map((lock) => lock.release()))).not.toContain(false);
     expect((await other.locks.acquire('report')).fencingToken).toBeGreaterThan(locks[0]!.fencingToken);
-    expect(other.log.filter((line) => /pause/.test(line))).toEqual([
-      expect.stringContaining('The pause ends sooner'),
-      expect.stringContaining('its pause has ended'),
-    ]);
+    await eventually(() =>
+      expect(other.log.filter((line) => /pause/.test(line))).toEqual([
+        expect.stringContaining('The pause ends sooner'),
+        expect.stringContaining('its pause has ended'),
+      ]),
+    );
     const refusals = (await on(server, (redis) => redis.acl('LOG'))) as unknown[][];
     expect(refusals.filter((entry) => !entry.some((word) => /^client\|/.test(String(word))))).toEqual([]);
   });
