@@ -131,6 +131,18 @@ describe('After the store has lost its data', () => {
     expect(await world.operator.jobs()).toMatchObject([{ lastSuccess: expect.any(Date) }]);
   });
 
+  it('a run does not count as lost while its holder can still reclaim the key', async () => {
+    await world.start(billing(MONTHLY));
+    await passUntil(DUE, 1000);
+    const witness = (await world.start(billing(MONTHLY))).app.get(LockManager);
+    await pass(2000);
+    await witness.scheduledJobs.writeBack();
+    jest.spyOn(world.memory, 'inspect').mockResolvedValue({ locked: false });
+    expect((await witness.jobs())[0]!.incomplete).toBeUndefined();
+    witness.scheduledJobs.pauseEnded();
+    expect((await witness.jobs())[0]!.incomplete).toMatchObject({ result: 'lost' });
+  });
+
   it('a due run starts when the pause ends, however long its backoff is', async () => {
     const locks = (await world.start(billing(MONTHLY))).app.get(LockManager);
     const error = new LockUnavailableError('billing', [{ node: 'redis', reason: 'not connected' }]);
