@@ -63,8 +63,8 @@ export function setupsOf(
   }
   if ('redis' in address) {
     const { redis } = address;
-    // A Cluster has no quarantine, and no quarantine reaches an old primary.
-    const isExclusive = topology !== 'Cluster' && fault !== 'an old primary that keeps writing';
+    // No quarantine reaches an old primary.
+    const isExclusive = fault !== 'an old primary that keeps writing';
     return [
       { name: 'default', kinds: ALL, isExclusive, losesMarkers: true, open: () => onRedis('default', redis(), 0) },
       {

@@ -58,7 +58,7 @@ const WRITE_DELAY_MS = 1200;
 /** By default, a primary waits for more replicas before it sends its data. */
 const WITHOUT_SYNC_DELAY = ['--repl-diskless-sync-delay', '0'];
 
-/** Faults after which Redis nodes lack locks. */
+/** Faults after which Redis nodes lack locks. After a restart of the only node, a holder may reclaim its lock. */
 export const DATA_LOSS_FAULTS: readonly Fault[] = [
   {
     id: 'flushall',
@@ -92,7 +92,7 @@ export const DATA_LOSS_FAULTS: readonly Fault[] = [
     title: 'the only node restarts at once, without data',
     description: 'as a Redis without persistence does',
     appliesTo: ({ backend }) => backend === 'single redis',
-    limits: () => ['deadline'],
+    limits: () => ['no overlap'],
     run: (experiment) =>
       runFault(experiment, { begin: () => experiment.servers[0]!.restart(), lastsMs: WRITE_DELAY_MS }),
   },
@@ -101,7 +101,7 @@ export const DATA_LOSS_FAULTS: readonly Fault[] = [
     title: 'the only node crashes, and loads a snapshot from before the lock',
     description: 'as a Redis with its default settings does',
     appliesTo: ({ backend }) => backend === 'single redis',
-    limits: () => ['deadline'],
+    limits: () => ['no overlap'],
     run: restartFromSnapshot,
   },
   {
@@ -109,7 +109,7 @@ export const DATA_LOSS_FAULTS: readonly Fault[] = [
     title: 'the only node fails over to a replica that lacks the last writes',
     description: 'as with Sentinel and managed Redis, because replication is asynchronous',
     appliesTo: ({ backend }) => backend === 'single redis',
-    limits: () => ['deadline'],
+    limits: () => ['no overlap'],
     run: failOver,
   },
   {
