@@ -73,6 +73,20 @@ describe('After a restart of one Redis', () => {
     expect(runs).toBe(1);
   });
 
+  it("a waiting call doesn't wait for the attempts in the queue of a snapshot", async () => {
+    const server = await startRedis();
+    const { locks } = await open(server.url);
+    const lock = await locks.acquire('report');
+    const earlier = locks.withLock('report', { wait: '30s' }, () => undefined);
+    await eventually(async () => expect(await locks.inspect('report')).toMatchObject({ waiters: 1 }));
+    const queue = await on(server, (redis) => redis.get('lock:{report}:free'));
+    await Promise.all([lock.release(), earlier]);
+    await on(server, (redis) => redis.set('lock:{report}:free', Array(20).fill(queue).join(' ')));
+    await save(server);
+    await server.restart();
+    expect(await locks.withLock('report', { wait: '15s' }, () => 'granted')).toBe('granted');
+  });
+
   it('a lock that was released during the outage stays free', async () => {
     const server = await startRedis();
     const [holder, other] = [await open(server.url), await open(server.url)];
