@@ -6,7 +6,7 @@ import type { PostgresOptions } from '../../../../lib/stores/postgres/index.js';
 import { connectPostgres } from '../../../../lib/stores/postgres/connect-postgres.js';
 import { connectRedis } from '../../../../lib/stores/redis/connect-redis.js';
 import type { RedisNodeEntry } from '../../../../lib/stores/redis/redis-client.js';
-import type { FaultName, Topology, TopologyName } from './topologies.js';
+import type { FaultName, Topology } from './topologies.js';
 import type { Kind } from './workload.js';
 
 /** How one application keeps its locks on a topology. Each has its own namespace, so all run through the same fault. */
@@ -41,13 +41,7 @@ const POSTGRES_TIMEOUTS = {
 } as const;
 
 /** @param id distinguishes the namespaces from those of other experiments */
-export function setupsOf(
-  topology: TopologyName,
-  { address }: Topology,
-  fault: FaultName,
-  others: OtherServers,
-  id: number,
-): Setup[] {
+export function setupsOf({ address }: Topology, fault: FaultName, others: OtherServers, id: number): Setup[] {
   const context = (name: string) => ({ ttlMs: 3000, log: () => undefined, namespace: `${name}-${id}` });
   const onRedis = (name: string, node: RedisNodeEntry, replicas: number) =>
     connectRedis({ nodes: [node], replicas, ...context(name) });
