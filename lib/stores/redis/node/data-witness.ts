@@ -280,6 +280,7 @@ export class DataWitness {
     const sighting = toSighting(await client.eval(this.#script, keys.length, ...keys, ...args));
     const { origin, roster } = sighting;
     const loss = this.#known && !settings.readOnly ? findLoss(this.#known, sighting) : undefined;
+    if (checkIn) rollCall?.compareClock(checkIn, sighting.serverMs);
     const mustReclaim = checkIn && roster && rollCall?.checkedIn(checkIn, origin, roster, loss !== undefined);
     // An instance that writes nothing can't tell its own view of an empty server from a loss.
     if (sighting.marker !== '') this.#learn(sighting, loss);

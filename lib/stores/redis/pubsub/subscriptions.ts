@@ -89,12 +89,15 @@ export class Subscriptions {
     this.#disconnect();
   }
 
-  /** Also follows a client that the application closes, because this connection would keep the process alive. */
+  /**
+   * Also follows the client, because this connection would keep the process alive. Some clients don't tell that the
+   * application has closed them in an outage, so it ends with each connection of the client.
+   */
   readonly #disconnect = (): void => {
     const subscriber = this.#subscriber;
     if (!subscriber) return;
     if (subscriber.isCluster) this.client.off('-node', this.#followCluster);
-    this.client.off('end', this.#disconnect);
+    this.client.off(endOf(this.client), this.#disconnect);
     this.#subscriber = undefined;
     this.#confirmed.clear();
     this.#stopReconnecting?.();
@@ -126,7 +129,7 @@ export class Subscriptions {
   #connect(): Subscriber | undefined {
     const { client } = this;
     if (this.#isClosed || !client.duplicate) return undefined;
-    const options = { autoResubscribe: false, lazyConnect: false };
+    const options = { autoResubscribe: false, autoResendUnfulfilledCommands: false, lazyConnect: false };
     const subscriber = (
       client.isCluster ? client.duplicate([], options) : client.duplicate({ ...timeoutsForCopy(client), ...options })
     ) as Subscriber;
@@ -136,7 +139,7 @@ export class Subscriptions {
     if (!subscriber.isCluster) this.#hangDetector = new HangDetector(subscriber, this.timers);
     else client.on('-node', this.#followCluster);
     this.#stopReconnecting = reconnectAfterFailover(subscriber);
-    client.on('end', this.#disconnect);
+    client.on(endOf(client), this.#disconnect);
     subscriber.on('error', (error: unknown) => {
       this.#firstAttempt.resolve();
       const { reason, kind } = classify(error);
@@ -144,11 +147,18 @@ export class Subscriptions {
       if (kind === 'login' && client.status === 'ready') this.onDenied(`${NEW_LOGIN_REFUSED} (${reason})`);
     });
     subscriber.on('message', (channel: string, message: string) => this.#listeners.get(channel)?.(message));
-    subscriber.on('close', () => subscriber === this.#subscriber && this.#confirmed.clear());
+    subscriber.on('close', () => {
+      this.#firstAttempt.resolve();
+      if (subscriber === this.#subscriber) this.#confirmed.clear();
+    });
     subscriber.on('ready', () => {
       const attempts = [...this.#listeners.keys()].map((channel) => this.#sendSubscribe(channel));
       void Promise.allSettled(attempts).then(() => this.#firstAttempt.resolve());
     });
     return subscriber;
   }
+}
+
+function endOf(client: RedisClient): 'end' | 'close' {
+  return client.isCluster ? 'end' : 'close';
 }

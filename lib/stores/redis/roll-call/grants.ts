@@ -14,8 +14,9 @@ export interface Grant {
    * - `marking`: its release has marks, and Redis has not confirmed it.
    * - `releasing`: its release keeps the key for a `minHold`, and Redis has not confirmed it.
    * - `kept`: Redis has had the key under that `minHold`.
+   * - `forgotten`: Redis no longer has this reader. Its work may not have stopped, so it counts until its lease ends.
    */
-  state: 'held' | 'marking' | 'releasing' | 'kept';
+  state: 'held' | 'marking' | 'releasing' | 'kept' | 'forgotten';
   /** When the instance has learned that the lock was deleted. Its holder may not know that yet. */
   revokedAt?: number | undefined;
   /** The origin on which the lock was last written back. */
@@ -48,7 +49,7 @@ export class Grants {
     if (!endsLock && verb !== 'raiseFence') return;
     const id = grantId(owner, lockName(key, this.root));
     const grant = this.#grants.get(id);
-    if (!grant || isReleased(grant)) return;
+    if (!grant || isReleased(grant) || grant.state === 'forgotten') return;
     if (verb === 'raiseFence') grant.token = Math.max(grant.token, minToken);
     else if (marks) grant.state = 'marking';
     else if (verb === 'release' && ttlMs > 0) Object.assign(grant, { state: 'releasing', endsAt: now + ttlMs });
@@ -115,7 +116,9 @@ export class Grants {
 
   /** Redis also refuses the repetition of a release that it has carried out. */
   #refused(id: string): void {
-    if (this.#grants.get(id)?.state !== 'kept') this.#grants.delete(id);
+    const grant = this.#grants.get(id);
+    if (grant?.token === 0) grant.state = 'forgotten';
+    else if (grant?.state !== 'kept') this.#grants.delete(id);
   }
 }
 

@@ -9,7 +9,17 @@ import { toReleasedValue, toText, unexpectedReply } from '../node/reply-parser.j
 import type { Subscriptions } from '../pubsub/subscriptions.js';
 import type { RedisClient } from '../redis-client.js';
 import { grantId, Grants, isReleased, type Grant } from './grants.js';
-import { JOINED, LEAVE, PUBLISH, RECLAIM, RELEASED, UNKNOWN, type CheckIn, type Roster } from './roster-lua.js';
+import {
+  JOINED,
+  LEAVE,
+  PUBLISH,
+  RECLAIM,
+  RELEASED,
+  SHORTEST_PAUSE_MS,
+  UNKNOWN,
+  type CheckIn,
+  type Roster,
+} from './roster-lua.js';
 
 export interface RollCallSettings {
   /** Unique across all processes. */
@@ -50,6 +60,8 @@ export interface SentCheckIn {
 export const CHECK_IN_INTERVAL_MS = 60_000;
 /** For this long after a check-in, the copy of the roster counts, and the entry outlasts each new lock. */
 const FRESH_MS = 2 * CHECK_IN_INTERVAL_MS;
+/** Tokens come from the clocks of the instances. They still rise if those differ by less than the shortest pause. */
+const LARGEST_SKEW_MS = SHORTEST_PAUSE_MS / 2;
 /** A script blocks Redis while it runs. */
 const LOCKS_PER_SCRIPT = 256;
 const OVERTOOK_RECLAIM: Failure = {
@@ -75,6 +87,7 @@ export class RollCall {
   /** The longest lease for which a request waits, until a check-in has covered it. */
   #wantedMs = 0;
   #reclaims = 0;
+  #hasClockOfServer = false;
   #writeBack: { readonly origin: string; isDone: boolean } | undefined;
 
   constructor(
@@ -168,6 +181,12 @@ export class RollCall {
     return mayReclaim && (isNewOrigin || hasLocksToReclaim);
   }
 
+  /** Must be called for each check-in, with the time at which Redis has run it. */
+  compareClock({ at }: SentCheckIn, serverMs: number): void {
+    const isAhead = at.wall > serverMs + LARGEST_SKEW_MS;
+    this.#hasClockOfServer = !isAhead && this.settings.clock.wall() >= serverMs - LARGEST_SKEW_MS;
+  }
+
   /** Writes the locks of this instance back. @throws the error of a script */
   async reclaim(origin: string): Promise<void> {
     const grants = this.#findLocksToReclaim(origin);
@@ -201,6 +220,7 @@ export class RollCall {
   /** Whether each lock of this instance is reclaimed, released or expired, and everything else is written back. */
   #isReadyToReport(origin: string): boolean {
     if (this.#writeBack?.origin !== origin || !this.#writeBack.isDone || this.listener.hasFallback()) return false;
+    if (!this.#hasClockOfServer) return false;
     return this.grants
       .findValid(this.settings.clock.monotonic())
       .every(({ reclaimedOn, state }) => reclaimedOn === origin && state !== 'marking');

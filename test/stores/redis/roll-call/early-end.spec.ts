@@ -1,4 +1,4 @@
-import { describe, expect, it } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
 import { Redis } from 'ioredis';
 import type { LockUnavailableError } from '../../../../lib/common/errors.js';
 import { failureBehind } from '../../../../lib/common/node-failure.js';
@@ -92,6 +92,28 @@ describe('The pause after a restart', () => {
     await reader.release();
     await expectEarlyEnd(instance);
   });
+
+  it('stays for the lease of a reader whose renewal Redis has refused', async () => {
+    const server = await startRedis();
+    const instance = await open(server.url);
+    const reader = await instance.locks.acquire('catalog', { mode: 'shared' });
+    await server.restart();
+    await eventually(() => expect(reader.renew()).rejects.toMatchObject({ code: 'LOCK_LOST' }));
+    await expectFullPause(instance);
+  });
+
+  it.each([5000, -5000])(
+    'stays if the clock of an instance differs by %i ms, so that tokens still rise',
+    async (ms) => {
+      const server = await startRedis();
+      const { runtime, suspend } = suspendable();
+      suspend(ms);
+      const instance = await open(server.url, {}, (options) => connectRedis(options, runtime));
+      await settle();
+      await server.restart();
+      await expectFullPause(instance);
+    },
+  );
 
   it('stays until each instance has written its other data back', async () => {
     const server = await startRedis();
@@ -187,6 +209,18 @@ describe('The entry of an instance', () => {
     expect(await readEntries(server)).toHaveLength(101);
     expect(await on(server, (redis) => redis.get('lock:roster'))).toContain('"?"');
   });
+});
+
+it("The subscription of the application's client doesn't reconnect by itself in an outage", async () => {
+  const server = await startRedis();
+  const client = new Redis(server.url).on('error', () => undefined);
+  onTestFinished(() => client.disconnect());
+  using duplicate = jest.spyOn(client, 'duplicate');
+  await open(client);
+  const subscriber = duplicate.mock.results.at(-1)!.value as Redis;
+  using disconnect = jest.spyOn(subscriber, 'disconnect');
+  await server.kill();
+  await eventually(() => expect(disconnect).toHaveBeenCalledWith());
 });
 
 it('The subscription ends with a client that the application closes', async () => {
