@@ -154,6 +154,19 @@ describe('After the store has lost its data', () => {
     expect(starts).toEqual([0]);
   });
 
+  it('a due run that waits for the end of a pause is stored as delayed, and not as missed', async () => {
+    await world.start(billing(MONTHLY));
+    await passUntil(DUE, -1000);
+    const untilMs = Date.now() + 30_000;
+    const error = new LockUnavailableError('billing', [{ node: 'redis', reason: 'in quarantine', untilMs }]);
+    const refusals = (['acquire', 'isDone'] as const).map((name) =>
+      jest.spyOn(world.memory, name).mockRejectedValue(error),
+    );
+    await passUntil(DUE, 7000);
+    for (const refusal of refusals) refusal.mockRestore();
+    expect(await world.operator.jobs()).toMatchObject([{ incomplete: { retry: 'delayed' } }]);
+  });
+
   it('a quarantine does not delay the record, and the run is repeated at its end', async () => {
     const runner = await world.start(billing(MONTHLY, { catchUp: '1h' }));
     await passUntil(DUE, 1000);
