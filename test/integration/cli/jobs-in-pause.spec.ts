@@ -4,6 +4,7 @@ import { NestFactory } from '@nestjs/core';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DistributedLockModule, LockManager, WithLock } from 'nestjs-fenced-lock';
+import { START_GRACE_MS } from '../../../lib/jobs/record/job-record.js';
 import { on } from '../../support/clients/on-redis.js';
 import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
@@ -27,8 +28,8 @@ it('The command jobs reads while Redis pauses, but changes nothing', async () =>
     expect(await app.get(LockManager).jobs()).toMatchObject([{ lastSuccess: expect.any(Date) }]),
   );
   await app.close();
-  // The runs that are missed meanwhile need a look at their markers.
-  await sleep(3000);
+  // The runs that are missed meanwhile need a look at their markers. The first one is due within a second.
+  await sleep(1500 + START_GRACE_MS);
   const cli = async (...args: string[]) => {
     await on(server, (redis) => redis.set('lock:marker', Date.now()));
     const run = await CliRun.start(['jobs', ...args], { REDIS_URL: server.url });

@@ -263,10 +263,12 @@ describe('A node', () => {
 
   it('opens its connection for subscriptions again with each new connection', async () => {
     const subscriber = fakeIoredis({ subscribe: async () => 1 });
-    const { client, node } = setUp({ duplicate: () => subscriber });
+    const duplicate = jest.fn(() => subscriber);
+    const { client, node } = setUp({ duplicate });
     node.onRelease('a', () => undefined);
     await client.reconnect();
-    expect(subscriber.disconnect.mock.calls).toEqual([[true]]);
+    expect(subscriber.disconnect.mock.calls).toEqual([[]]);
+    expect(duplicate).toHaveBeenCalledTimes(2);
   });
 
   it('leaves no connection, check or listener behind on a client of the application', async () => {
