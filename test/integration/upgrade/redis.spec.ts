@@ -94,6 +94,32 @@ describe('The pause after a restart of one Redis', () => {
     },
   );
 
+  it.each([{}, { quarantine: 0 }])(
+    'stays for an old instance whose traces a flush has deleted: %j',
+    async (options) => {
+      const own = await rollCall.startRedis();
+      const proxy = await rollCall.startProxy(own);
+      await openOld(proxy.url(), options);
+      await on(own, (redis) => redis.flushall());
+      const instance = await rollCall.open(own.url);
+      await rollCall.settle();
+      proxy.cut();
+      await own.restart();
+      await rollCall.expectFullPause(instance);
+    },
+  );
+
+  it('ends early after an upgrade, also if an instance without `allUpgraded` joins, as the command line does', async () => {
+    const own = await rollCall.startRedis();
+    await (await openOld(own.url)).store.close();
+    await on(own, (redis) => redis.flushall());
+    const instance = await rollCall.open(own.url, { allUpgraded: true });
+    await rollCall.open(own.url);
+    await rollCall.settle();
+    await own.restart();
+    await rollCall.expectEarlyEnd(instance);
+  });
+
   it('stays on data of the last release until an instance has `allUpgraded`, and again after a rollback', async () => {
     const own = await rollCall.startRedis();
     await (await openOld(own.url)).store.close();

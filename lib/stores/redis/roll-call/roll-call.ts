@@ -12,6 +12,7 @@ import { grantId, Grants, isReleased, type Grant } from './grants.js';
 import {
   JOINED,
   LEAVE,
+  OLD_PROTOCOL_SCRIPT,
   PUBLISH,
   RECLAIM,
   RELEASED,
@@ -150,6 +151,7 @@ export class RollCall {
   beginCheckIn(isRoutine: boolean): SentCheckIn {
     const { id, quarantineMs, allUpgraded, clock } = this.settings;
     const copy = this.#copy;
+    if (this.#mayMissOldRelease) this.#restoreTrace();
     const at = now(clock);
     // The entry never gets shorter, because a lock that it covers may still be held.
     const leftMs = copy ? monotonicEnd(copy.sent.at, copy.sent.argument.lifetimeMs, at) - at.monotonic : 0;
@@ -161,7 +163,7 @@ export class RollCall {
       copy: [copy?.roster.ids, ...this.#heard.keys(), knowsAll ? '' : UNKNOWN].join(' '),
       knowsOldRelease: this.hasOldRelease,
       reportsFor: copy && this.#isReadyToReport(copy.origin) ? copy.origin : '',
-      readsProtocol: !isRoutine || this.#heard.size > 0 || !copy?.sent.wasListening,
+      readsProtocol: !isRoutine || this.#heard.size > 0 || !copy?.sent.wasListening || this.#mayMissOldRelease,
       forgetsOldRelease: allUpgraded && !copy,
     };
     return { argument, at, wasListening: this.#isListening(), messages: this.#messages };
@@ -172,6 +174,7 @@ export class RollCall {
     const isNewOrigin = origin !== this.#copy?.origin;
     this.#copy = { roster, origin, sent };
     for (const [id, message] of this.#heard) if (message <= sent.messages) this.#heard.delete(id);
+    if (this.#mayMissOldRelease) this.listener.checkInIsDue();
     if (this.covers(this.#wantedMs)) this.#wantedMs = 0;
     const mayReclaim = roster.mayReclaim && !this.listener.hasFallback();
     // A flush may be deliberate, so a later restart must not bring these locks back.
@@ -215,6 +218,17 @@ export class RollCall {
     const { id, root, clock } = this.settings;
     if (!this.#copy || this.grants.findValid(clock.monotonic()).length > 0) return;
     await this.client.eval(LEAVE, 1, rosterName(root), id);
+  }
+
+  /** A new roster may follow a flush, which has deleted the traces of an old release that is still connected. */
+  get #mayMissOldRelease(): boolean {
+    return this.#copy?.roster.isNew === true && !this.settings.allUpgraded;
+  }
+
+  /** The check-in that follows on the same connection finds the trace. */
+  #restoreTrace(): void {
+    const protocol = protocolName(this.settings.root);
+    Promise.try(() => this.client.evalsha(OLD_PROTOCOL_SCRIPT, 1, protocol, '1', 'record')).catch(() => undefined);
   }
 
   /** Whether each lock of this instance is reclaimed, released or expired, and everything else is written back. */

@@ -13,6 +13,12 @@ import { CLOCK, fenceLifetime } from '../node/lua.js';
  * call leave alone. And their comparison removes the zero that a roll call puts before the origin.
  */
 
+/**
+ * The SHA1 of the script with which those releases write `protocol`. A flush deletes their traces, and leaves them
+ * connected. But the server keeps the script, so running it restores the trace, and fails if they have never connected.
+ */
+export const OLD_PROTOCOL_SCRIPT = '6c2e57935903ab3b602eba87324d4705c3b8999c';
+
 /** The entry for instances that nobody can name. It never reports, and so keeps the full pause. */
 export const UNKNOWN = '?';
 /** An instance that has only just heard of a join gets this time to add it to the roster. */
@@ -46,6 +52,8 @@ export interface CheckIn {
 export interface Roster {
   /** With spaces between them. */
   readonly ids: string;
+  /** Whether this check-in has created the roster. */
+  readonly isNew: boolean;
   readonly hasOldRelease: boolean;
   readonly mayReclaim: boolean;
   /** Whether the pause ends when all these instances have reported. */
@@ -110,6 +118,7 @@ if #joined > 0 then redis.pcall('PUBLISH', KEYS[3], '${JOINED}' .. table.concat(
 storedOrigin = '0' .. origin
 rosterReply = cjson.encode({
   ids = table.concat(ids, ' '),
+  isNew = not oldRoster,
   hasOldRelease = roster.hasOldRelease == true,
   mayReclaim = not roster.wasOpen,
   mayEndEarly = mayEndEarly,

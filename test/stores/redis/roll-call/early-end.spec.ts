@@ -170,7 +170,7 @@ describe('The entry of an instance', () => {
     const { runtime, suspend } = suspendable();
     const instance = await open(server.url, { ttlMs: 30_000 }, (options) => connectRedis(options, runtime));
     await settle();
-    await on(server, (redis) => redis.multi().del('lock:roster').config('RESETSTAT').exec());
+    await on(server, (redis) => redis.multi().set('lock:roster', '{"entries":{}}').config('RESETSTAT').exec());
     suspend(200_000);
     expect(new Set(await Promise.all(Array.from({ length: 200 }, () => instance.ask())))).toEqual(new Set(['granted']));
     expect(await on(server, (redis) => redis.info('commandstats'))).toContain('cmdstat_eval:calls=1,');

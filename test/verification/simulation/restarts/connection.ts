@@ -174,8 +174,9 @@ export class Connection implements LockNode {
   get #client(): RedisClient {
     const evaluate = (script: string, keyCount: number, ...args: string[]): Promise<unknown> =>
       this.#call(() => this.redis.eval(script, args.slice(0, keyCount), args.slice(keyCount)));
+    const evalsha = (..._: unknown[]): Promise<unknown> => this.#call(() => this.redis.runOldScript());
     const status = { get: () => (this.isDown ? 'reconnecting' : 'ready') };
-    return Object.defineProperty({ eval: evaluate }, 'status', status) as RedisClient;
+    return Object.defineProperty({ eval: evaluate, evalsha }, 'status', status) as RedisClient;
   }
 
   #call<T>(serve: () => T): Promise<T> {

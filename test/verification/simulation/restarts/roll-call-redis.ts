@@ -50,6 +50,8 @@ export class RollCallRedis extends ModelNode {
   earlyEnds = 0;
   #data: Data = {};
   #run = 1;
+  /** Only a new process forgets it. */
+  #hasOldScript = false;
 
   constructor(
     clock: () => number,
@@ -65,6 +67,7 @@ export class RollCallRedis extends ModelNode {
 
   replaceProcess(): void {
     this.#run++;
+    this.#hasOldScript = false;
   }
 
   override forgetAll(): void {
@@ -82,8 +85,12 @@ export class RollCallRedis extends ModelNode {
 
   /** What the preflight check of 0.10.0 does. */
   oldReleaseConnected(): void {
-    this.#data.hasProtocol = true;
+    this.#data.hasProtocol = this.#hasOldScript = true;
     this.onMessage(handOffRoot(ROOT), '');
+  }
+
+  runOldScript(): void {
+    this.#data.hasProtocol ||= this.#hasOldScript;
   }
 
   serveWithMarker(request: NodeRequest, known: string, quarantineMs: number): NodeReply {
@@ -131,6 +138,7 @@ export class RollCallRedis extends ModelNode {
     const { variant } = this;
     const [data, now, run] = [this.#data, this.clock(), this.#run.toString(16)];
     const startedMs = data.marker!;
+    const isNew = !data.roster;
     const roster = (data.roster ??= { entries: new Map(), reported: new Set(), wasOpen: false, hasOldRelease: false });
     const { entries, reported } = roster;
     const isPaused = startedMs + me.quarantineMs > now;
@@ -170,7 +178,7 @@ export class RollCallRedis extends ModelNode {
     if (joined.length > 0 && variant !== 'joins are silent') this.#publish(JOINED + joined.join(' '));
     // With this variant, the pause ends before the reclaim arrives.
     const mayReclaim = !roster.wasOpen && variant !== 'reports first' && variant !== 'nothing is reclaimed';
-    return { ids: [...entries.keys()].join(' '), hasOldRelease: roster.hasOldRelease, mayReclaim, mayEndEarly };
+    return { ids: [...entries.keys()].join(' '), isNew, hasOldRelease: roster.hasOldRelease, mayReclaim, mayEndEarly };
   }
 
   #reclaim([, , ...names]: readonly string[], [origin, quarantineMs, , ...locks]: readonly string[]): string {
