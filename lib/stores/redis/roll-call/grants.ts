@@ -1,11 +1,11 @@
+import type { Clock } from '../../../common/runtime.js';
 import { TICKET_INFIX } from '../../support/owner.js';
-import { lockName } from '../node/key-names.js';
+import { keyOf } from '../node/key-names.js';
 import type { NodeReply, NodeRequest, RenewalBatch } from '../node/lock-node.js';
 
 /** A key that this instance may rely on. Times are on the monotonic clock. */
 export interface Grant {
-  /** The name of the lock in Redis. */
-  readonly name: string;
+  readonly key: string;
   readonly owner: string;
   /** 0 for a reader, which can't be reclaimed. */
   token: number;
@@ -23,37 +23,37 @@ export interface Grant {
   reclaimedOn?: string;
 }
 
-/** Returns how an instance names a lock to the others. */
-export function grantId(owner: string, name: string): string {
-  return `${owner}\n${name}`;
-}
-
 /**
  * Follows the requests of a node, and so knows its locks. The lock manager doesn't know those of a half-finished attempt,
  * nor the keys under `minHold`. A ticket is no grant, because its issuer can't know whether it was used.
  */
 export class Grants {
-  readonly #grants = new Map<string, Grant>();
+  /** By owner. Each attempt has its own, so the lists are short, and a lock costs no combined name. */
+  readonly #grants = new Map<string, Grant[]>();
 
-  constructor(private readonly root: string) {}
+  constructor(
+    private readonly root: string,
+    private readonly clock: Pick<Clock, 'monotonic'>,
+  ) {}
 
   /** Returns the grants that have not expired, and forgets the others. */
-  findValid(now: number): Grant[] {
-    for (const [id, { endsAt }] of this.#grants) if (endsAt <= now) this.#grants.delete(id);
-    return [...this.#grants.values()];
+  findValid(): Grant[] {
+    const now = this.clock.monotonic();
+    for (const grant of this.#all) if (grant.endsAt <= now) this.#delete(grant);
+    return this.#all;
   }
 
   /** Must also be called if the request can't be sent. A lock ends with its release, whatever becomes of that. */
-  requestSent({ verb, key, owner, ttlMs, minToken, marks }: NodeRequest, now: number): void {
+  requestSent({ verb, key, owner, ttlMs, minToken, marks }: NodeRequest): void {
     const endsLock = verb === 'release' || verb === 'undo' || verb === 'unshare' || verb === 'transfer';
     if (!endsLock && verb !== 'raiseFence') return;
-    const id = grantId(owner, lockName(key, this.root));
-    const grant = this.#grants.get(id);
+    const grant = this.#find(owner, key);
     if (!grant || isReleased(grant) || grant.state === 'forgotten') return;
     if (verb === 'raiseFence') grant.token = Math.max(grant.token, minToken);
     else if (marks) grant.state = 'marking';
-    else if (verb === 'release' && ttlMs > 0) Object.assign(grant, { state: 'releasing', endsAt: now + ttlMs });
-    else this.#grants.delete(id);
+    else if (verb === 'release' && ttlMs > 0)
+      Object.assign(grant, { state: 'releasing', endsAt: this.clock.monotonic() + ttlMs });
+    else this.#delete(grant);
   }
 
   /** Must be called for each reply that the sender of the request gets. */
@@ -63,26 +63,25 @@ export class Grants {
     const isDone = reply.status === 'yes';
     if (verb === 'acquire' || verb === 'queue' || verb === 'share' || verb === 'transfer') {
       if (!isDone || newOwner.includes(TICKET_INFIX)) return;
-      const name = lockName(key, this.root);
       const token = verb === 'share' ? 0 : reply.token;
-      const grant: Grant = { name, owner: newOwner, token, endsAt: sentAt + ttlMs, state: 'held' };
-      this.#grants.set(grantId(newOwner, name), grant);
-    } else if (verb === 'renew' || verb === 'renewShared') {
-      const id = grantId(owner, lockName(key, this.root));
-      if (isDone) this.#renewed(id, ttlMs, sentAt);
-      else this.#refused(id);
-    } else if (marks || (verb === 'release' && ttlMs > 0)) {
-      const id = grantId(owner, lockName(key, this.root));
-      if (isDone) this.#released(id, ttlMs, sentAt);
-      else this.#refused(id);
+      return this.#add({ key, owner: newOwner, token, endsAt: sentAt + ttlMs, state: 'held' });
     }
+    const isRenewal = verb === 'renew' || verb === 'renewShared';
+    const awaitsReply = isRenewal || marks !== undefined || (verb === 'release' && ttlMs > 0);
+    const grant = awaitsReply ? this.#find(owner, key) : undefined;
+    if (!grant) return;
+    if (!isDone) this.#refused(grant);
+    else if (isRenewal) this.#renewed(grant, ttlMs, sentAt);
+    else this.#released(grant, ttlMs, sentAt);
   }
 
   /** A lock that the batch has not renewed gets a request of its own. */
   batchRenewed({ count, names, owners, ttlMs }: RenewalBatch, refused: readonly number[], sentAt: number): void {
     const skipped = new Set(refused);
-    for (const [index, owner] of owners.split('\n', count).entries())
-      if (!skipped.has(index)) this.#renewed(grantId(owner, names[index]!), ttlMs, sentAt);
+    for (const [index, owner] of owners.split('\n', count).entries()) {
+      const grant = this.#find(owner, keyOf(this.root, names[index]!));
+      if (grant && !skipped.has(index)) this.#renewed(grant, ttlMs, sentAt);
+    }
   }
 
   reclaimed(grant: Grant, origin: string, value: string): void {
@@ -91,34 +90,51 @@ export class Grants {
   }
 
   /** A revoked lock is not reclaimed. It still keeps the pause until it ends, because anybody can publish a message. */
-  revoke(id: string, now: number): void {
-    const grant = this.#grants.get(id);
-    if (grant && isReleased(grant)) this.#grants.delete(id);
-    else if (grant) grant.revokedAt = now;
+  revoke(owner: string, key: string): void {
+    const grant = this.#find(owner, key);
+    if (grant && isReleased(grant)) this.#delete(grant);
+    else if (grant) grant.revokedAt = this.clock.monotonic();
   }
 
-  revokeAll(now: number): void {
-    for (const grant of this.#grants.values()) grant.revokedAt = now;
+  revokeAll(): void {
+    const now = this.clock.monotonic();
+    for (const grant of this.#all) grant.revokedAt = now;
   }
 
-  #renewed(id: string, ttlMs: number, sentAt: number): void {
-    const grant = this.#grants.get(id);
-    if (!grant || isReleased(grant)) return;
+  get #all(): Grant[] {
+    return [...this.#grants.values()].flat();
+  }
+
+  #find(owner: string, key: string): Grant | undefined {
+    return this.#grants.get(owner)?.find((grant) => grant.key === key);
+  }
+
+  #add(grant: Grant): void {
+    const others = this.#grants.get(grant.owner)?.filter(({ key }) => key !== grant.key);
+    this.#grants.set(grant.owner, others ? [...others, grant] : [grant]);
+  }
+
+  #delete(grant: Grant): void {
+    const ofOwner = this.#grants.get(grant.owner)!;
+    if (ofOwner.length === 1) this.#grants.delete(grant.owner);
+    else ofOwner.splice(ofOwner.indexOf(grant), 1);
+  }
+
+  #renewed(grant: Grant, ttlMs: number, sentAt: number): void {
+    if (isReleased(grant)) return;
     grant.endsAt = Math.max(grant.endsAt, sentAt + ttlMs);
     if (grant.revokedAt !== undefined && grant.revokedAt < sentAt) grant.revokedAt = undefined;
   }
 
-  #released(id: string, keepForMs: number, sentAt: number): void {
-    const grant = this.#grants.get(id);
-    if (keepForMs === 0) this.#grants.delete(id);
-    else if (grant && grant.state !== 'kept') Object.assign(grant, { state: 'kept', endsAt: sentAt + keepForMs });
+  #released(grant: Grant, keepForMs: number, sentAt: number): void {
+    if (keepForMs === 0) this.#delete(grant);
+    else if (grant.state !== 'kept') Object.assign(grant, { state: 'kept', endsAt: sentAt + keepForMs });
   }
 
   /** Redis also refuses the repetition of a release that it has carried out. */
-  #refused(id: string): void {
-    const grant = this.#grants.get(id);
-    if (grant?.token === 0) grant.state = 'forgotten';
-    else if (grant?.state !== 'kept') this.#grants.delete(id);
+  #refused(grant: Grant): void {
+    if (grant.token === 0) grant.state = 'forgotten';
+    else if (grant.state !== 'kept') this.#delete(grant);
   }
 }
 

@@ -2,13 +2,13 @@ import { elapsed, monotonicEnd, now, validityMs, type Timestamp } from '../../..
 import { FailureError, type Failure } from '../../../common/failure.js';
 import type { Clock } from '../../../common/runtime.js';
 import { TICKET_INFIX } from '../../support/owner.js';
-import { handOffRoot, lockName, markerName, protocolName, rosterName } from '../node/key-names.js';
+import { fenceName, handOffRoot, lockName, markerName, protocolName, rosterName } from '../node/key-names.js';
 import { isFromHolder, type NodeReply, type NodeRequest, type RenewalBatch } from '../node/lock-node.js';
 import { FENCE_RETENTION_MS } from '../node/lua.js';
 import { toReleasedValue, toText, unexpectedReply } from '../node/reply-parser.js';
 import type { Subscriptions } from '../pubsub/subscriptions.js';
 import type { RedisClient } from '../redis-client.js';
-import { grantId, Grants, isReleased, type Grant } from './grants.js';
+import { Grants, isReleased, type Grant } from './grants.js';
 import {
   JOINED,
   LEAVE,
@@ -96,7 +96,7 @@ export class RollCall {
     private readonly settings: RollCallSettings,
     private readonly listener: RollCallListener,
   ) {
-    this.grants = new Grants(settings.root);
+    this.grants = new Grants(settings.root, settings.clock);
   }
 
   /** The keys that a comparison needs for the check-in. */
@@ -122,11 +122,6 @@ export class RollCall {
     subscriptions.subscribe(probes, (message) => {
       if (!message) this.#onMessage(message === '' ? JOINED + UNKNOWN : undefined);
     });
-  }
-
-  /** Must also be called if the request can't be sent. */
-  requestSent(request: NodeRequest): void {
-    this.grants.requestSent(request, this.settings.clock.monotonic());
   }
 
   stamp(): Stamp {
@@ -178,7 +173,7 @@ export class RollCall {
     if (this.covers(this.#wantedMs)) this.#wantedMs = 0;
     const mayReclaim = roster.mayReclaim && !this.listener.hasFallback();
     // A flush may be deliberate, so a later restart must not bring these locks back.
-    if (isLoss && !mayReclaim) this.grants.revokeAll(this.settings.clock.monotonic());
+    if (isLoss && !mayReclaim) this.grants.revokeAll();
     if (mayReclaim && this.#writeBack?.origin !== origin) this.#startWriteBack(origin);
     const hasLocksToReclaim = this.#findLocksToReclaim(origin).length > 0;
     return mayReclaim && (isNewOrigin || hasLocksToReclaim);
@@ -215,8 +210,8 @@ export class RollCall {
 
   /** Removes the entry of this instance, unless it still has a lock or a `minHold`. */
   async leave(): Promise<void> {
-    const { id, root, clock } = this.settings;
-    if (!this.#copy || this.grants.findValid(clock.monotonic()).length > 0) return;
+    const { id, root } = this.settings;
+    if (!this.#copy || this.grants.findValid().length > 0) return;
     await this.client.eval(LEAVE, 1, rosterName(root), id);
   }
 
@@ -235,21 +230,20 @@ export class RollCall {
   #isReadyToReport(origin: string): boolean {
     if (this.#writeBack?.origin !== origin || !this.#writeBack.isDone || this.listener.hasFallback()) return false;
     if (!this.#hasClockOfServer) return false;
-    return this.grants
-      .findValid(this.settings.clock.monotonic())
-      .every(({ reclaimedOn, state }) => reclaimedOn === origin && state !== 'marking');
+    return this.grants.findValid().every(({ reclaimedOn, state }) => reclaimedOn === origin && state !== 'marking');
   }
 
   #findLocksToReclaim(origin: string): Grant[] {
     return this.grants
-      .findValid(this.settings.clock.monotonic())
+      .findValid()
       .filter(({ token, revokedAt, reclaimedOn }) => token > 0 && revokedAt === undefined && reclaimedOn !== origin);
   }
 
   async #reclaimPart(grants: readonly Grant[], origin: string): Promise<void> {
     const { root, quarantineMs, clock } = this.settings;
     const sentAt = clock.monotonic();
-    const keys = [rosterName(root), markerName(root), ...grants.flatMap(({ name }) => [name, `${name}:fence`])];
+    const names = grants.flatMap(({ key }) => [lockName(key, root), fenceName(key, root)]);
+    const keys = [rosterName(root), markerName(root), ...names];
     const values = grants.map((grant) => (isReleased(grant) ? toReleasedValue(grant.owner) : grant.owner));
     const locks = grants.flatMap(({ token, endsAt }, index) => [
       values[index],
@@ -278,8 +272,10 @@ export class RollCall {
   }
 
   #onMessage(message: string | undefined): void {
-    if (message?.startsWith(RELEASED))
-      return this.grants.revoke(message.slice(RELEASED.length), this.settings.clock.monotonic());
+    if (message?.startsWith(RELEASED)) {
+      const [owner = '', ...linesOfKey] = message.slice(RELEASED.length).split('\n');
+      return this.grants.revoke(owner, linesOfKey.join('\n'));
+    }
     const ids = message?.startsWith(JOINED) ? message.slice(JOINED.length).split(' ') : [];
     if (message === JOINED + this.settings.id || (message === undefined && !this.#isListening())) return;
     this.#messages++;
@@ -301,5 +297,5 @@ export async function publishForcedRelease(
   key: string,
   owner: string,
 ): Promise<void> {
-  await client.eval(PUBLISH, 1, rosterName(root), RELEASED + grantId(owner, lockName(key, root)));
+  await client.eval(PUBLISH, 1, rosterName(root), `${RELEASED}${owner}\n${key}`);
 }

@@ -146,7 +146,7 @@ export class Connection implements LockNode {
   send(request: NodeRequest, _timeoutMs: number, handler: ReplyHandler): void {
     const witness = this.#witness;
     const forgetsMinHold = this.settings.variant === 'minHold is forgotten' && request.verb === 'release';
-    witness.rollCall?.requestSent(forgetsMinHold ? { ...request, ttlMs: 0 } : request);
+    witness.rollCall?.grants.requestSent(forgetsMinHold ? { ...request, ttlMs: 0 } : request);
     if (this.isDown) return queueMicrotask(() => handler.onFailure(this, LOST));
     witness.beforeRequest(request);
     const [{ marker }, stamp] = [witness, witness.rollCall?.stamp()];
