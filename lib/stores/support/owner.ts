@@ -49,7 +49,8 @@ export class Owners {
   readonly unanswered = new BoundedMap<string, true>(MOST_UNANSWERED);
   #count = 0;
   #time = Number.NaN;
-  /** The start of the owners of that time. */
+  #ttlMs: number | undefined = undefined;
+  /** The start of the owners with that time and ttl. */
   #prefix = '';
 
   constructor(random: Random, host = hostname()) {
@@ -61,13 +62,14 @@ export class Owners {
     const { isElection, slots } = settings;
     const ttlMs = renewedTtlOf(settings);
     const time = wall + correctionMs;
-    if (time !== this.#time) {
-      this.#time = time;
-      this.#prefix = `${this.#manager}/${Math.max(0, Math.floor(time)).toString(RADIX)}-`;
+    if (time !== this.#time || ttlMs !== this.#ttlMs) {
+      [this.#time, this.#ttlMs] = [time, ttlMs];
+      const renewal = ttlMs === undefined ? '' : `0${ttlMs}r`;
+      this.#prefix = [this.#manager, '/', Math.max(0, Math.floor(time)).toString(RADIX), '-', renewal].join('');
     }
-    const renewal = ttlMs === undefined ? '' : `0${ttlMs}r`;
+    const number = (this.#count++).toString(RADIX);
     // Unlike `+`, `join` returns one flat string, which takes less memory.
-    const owner = [this.#prefix, renewal, settings.spellings ? '0s' : '', (this.#count++).toString(RADIX)].join('');
+    const owner = [this.#prefix, settings.spellings ? `0s${number}` : number].join('');
     if (slots !== undefined) return `${owner}-slots${slots}`;
     return isElection ? `${owner}-leader` : owner;
   }

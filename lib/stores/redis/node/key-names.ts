@@ -127,7 +127,7 @@ export const NAME_COUNTS: Record<NodeVerb, number> = {
   ping: 2,
   queue: 3,
   leave: 3,
-  release: 3,
+  release: 2,
   markDone: 5,
   isDone: 5,
   inspect: 5,
@@ -142,7 +142,8 @@ export const NAME_COUNTS: Record<NodeVerb, number> = {
 export function pushKeyNames(names: string[], key: string, verb: NodeVerb, root = ROOT, work = '', owner = ''): void {
   const lock = verb === 'ping' ? probeName(root) : lockName(key, root);
   const count = NAME_COUNTS[verb];
-  names.push(lock, `${lock}:fence`);
+  // Each name costs time, and half of all requests are releases, which need no fence.
+  names.push(lock, verb === 'release' ? `${lock}:free` : `${lock}:fence`);
   if (count > 2) names.push(`${lock}:free`);
   if (count <= 3) return;
   if (verb === 'markDone' || verb === 'isDone') names.push(`${lock}:done`, markName(lock, work));

@@ -23,9 +23,10 @@ export interface QuarantineRules {
  * argument is the marker that the instance has seen, if any. A flush closes no connection, so only this finds it.
  *
  * The request that starts a quarantine is refused even if that time is over, so that its instance reports the loss.
+ * All requests of a batch share one answer.
  */
 export const quarantineFunction = ({ trustsNewServer, readOnly }: QuarantineRules): string => `
-local function remainingQuarantine()
+local function readQuarantine()
   local marker, known = redis.call('GET', KEYS[#KEYS]), ARGV[#ARGV]
   local startedMs = tonumber(marker or '')
   if not startedMs and known == '' and ${trustsNewServer} then return 0 end
@@ -36,6 +37,11 @@ local function remainingQuarantine()
   startedMs = math.min(math.abs(startedMs or nowMs), nowMs)
   ${readOnly ? '' : "redis.call('SET', KEYS[#KEYS], string.format('%.0f', startedMs))"}
   return math.max(1, startedMs + quarantineMs - nowMs)
+end
+local quarantineLeftMs
+local function remainingQuarantine()
+  quarantineLeftMs = quarantineLeftMs or readQuarantine()
+  return quarantineLeftMs
 end`;
 
 /**
