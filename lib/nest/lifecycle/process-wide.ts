@@ -15,7 +15,7 @@ export class Applications<T extends object> {
   readonly #references = new Set<WeakRef<T>>();
 
   get all(): T[] {
-    return [...this.#references].flatMap((reference) => reference.deref() ?? []);
+    return [...this.#references].map((reference) => reference.deref()).filter((each) => each !== undefined);
   }
 
   add(application: T): void {
