@@ -27,11 +27,16 @@ export function withTimeout<T>(
   timers: Timers,
   options?: ServerTimeoutOptions,
 ): Promise<T> {
-  let timeout: ServerTimeout;
-  const late = new Promise<never>((_, reject) => {
-    timeout = new ServerTimeout(timers, limitMs, () => reject(new FailureError(timeout.explain())), options);
-  });
-  return Promise.race([promise, late]).finally(() => timeout.cancel());
+  const { promise: outcome, resolve, reject } = Promise.withResolvers<T>();
+  const timeout = new ServerTimeout(timers, limitMs, () => reject(new FailureError(timeout.explain())), options);
+  const settleWith =
+    <V>(settle: (value: V) => void) =>
+    (value: V): void => {
+      timeout.cancel();
+      settle(value);
+    };
+  Promise.resolve(promise).then(settleWith(resolve), settleWith(reject));
+  return outcome;
 }
 
 /** Resolves after `ms`, or when the signal aborts. In the background, it keeps no process alive and follows fake timers. */

@@ -16,6 +16,7 @@ const BACKOFF = new Backoff(50, 1000);
 const RETRIES_PER_TTL = 20;
 const LONGEST_OVERLAP_MS = 1000;
 const OVERLAP_SHARE = 0.01;
+const LONGEST_START = 64;
 const ESCAPE = /%[\dA-F]{2}/;
 
 type Keys = StoredLock['keys'];
@@ -171,7 +172,7 @@ export class CompletedWork {
 }
 
 /** The marks of one piece of work, in the order of their writes. The plain mark comes last, because `inspect` shows that. */
-interface MarkPlan {
+export interface MarkPlan {
   readonly spelling: readonly Mark[];
   /** The aliases, and then the mark that belongs to this work alone. */
   readonly own: readonly Mark[];
@@ -179,7 +180,8 @@ interface MarkPlan {
   readonly plain: readonly Mark[];
 }
 
-function planMarks(keys: Keys, work: string, settings: LockSettings): MarkPlan {
+export function planMarks(lockedKeys: Keys, work: string, settings: LockSettings): MarkPlan {
+  const keys = keysOfWork(lockedKeys, settings);
   const { rememberForMs, ttlMs, aliases = [] } = settings;
   const mark = (name: string, extraMs = 0): Mark => ({ name, rememberForMs: rememberForMs + extraMs });
   const ambiguous = isAmbiguous(keys, work) ? [work, ...aliases] : [];
@@ -189,23 +191,6 @@ function planMarks(keys: Keys, work: string, settings: LockSettings): MarkPlan {
   const exact = mark(markOf(work, keys), keys.length === 1 ? overlapMs(rememberForMs) : 0);
   const several = keys.length === 1 ? [] : [mark(markOf(work, 'several'), ttlMs)];
   return { spelling, own: [...ofAliases, exact], plain: [...several, mark(work)] };
-}
-
-/**
- * Returns the marks for a release that writes them all.
- * @param known what `isDone` has read since the grant
- */
-export function marksToWrite(lockedKeys: Keys, settings: LockSettings, known: KnownMarks): Mark[] {
-  const keys = keysOfWork(lockedKeys, settings);
-  const work = settings.once!;
-  const { spelling, own, plain } = planMarks(keys, work, settings);
-  return [...spelling, ...own, ...(keys.length > 1 && known.get(work) ? [] : plain)];
-}
-
-/** Returns the marks with which `isDone` needs no request, both for new work and for a repeat. */
-export function marksToRead(keys: Keys, settings: LockSettings): string[] {
-  const { spelling, own, plain } = planMarks(keysOfWork(keys, settings), settings.once!, settings);
-  return [...spelling, ...own, ...plain].map(({ name }) => name);
 }
 
 function isClosed({ causes }: LockUnavailableError): boolean {
@@ -219,7 +204,8 @@ function isAmbiguous(keys: Keys, work: string): boolean {
 
 /** Stays below the limit for names, and begins like the name of the work, because `inspect` can show it. */
 export function markOf(work: string, keys: Keys | 'several' | 'current spelling'): string {
-  return `${[...work].slice(0, 64).join('')} #${hash('sha256', JSON.stringify([work, keys])).slice(0, 24)}`;
+  const start = work.length > LONGEST_START ? [...work].slice(0, LONGEST_START).join('') : work;
+  return `${start} #${hash('sha256', JSON.stringify([work, keys])).slice(0, 24)}`;
 }
 
 /**

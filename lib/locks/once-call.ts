@@ -4,9 +4,10 @@ import type { MarkedGrant } from '../stores/support/marked-grant.js';
 import type { Keys } from './acquiring/acquirer.js';
 import { MarkQuery } from './acquiring/mark-query.js';
 import type { Waiters } from './acquiring/waiters.js';
-import { marksToRead, marksToWrite, type CompletedWork, type KnownMarks } from './completed-work.js';
+import { planMarks, type CompletedWork, type KnownMarks, type MarkPlan } from './completed-work.js';
 import type { HeldLock } from './holding/held-lock.js';
 import type { Completion } from './holding/marked-release.js';
+import { keysOfWork } from './key-spellings.js';
 import type { LockSettings } from './lock.options.js';
 import type { Borrowing } from './units/borrowing.js';
 
@@ -33,6 +34,9 @@ export interface OnceSource {
  * the call looks before the grant, which usually saves it, and after it, when nobody else can add a mark.
  */
 export class OnceCall {
+  readonly #plan: MarkPlan;
+  /** With these marks, `isDone` needs no request, both for new work and for a repeat. */
+  readonly #plannedNames: readonly string[];
   #granted: { readonly grant: MarkedGrant; readonly known: KnownMarks } | undefined;
 
   constructor(
@@ -40,7 +44,11 @@ export class OnceCall {
     private readonly keys: Keys,
     private readonly settings: LockSettings,
     private readonly source: OnceSource,
-  ) {}
+  ) {
+    this.#plan = planMarks(keys, settings.once!, settings);
+    const { spelling, own, plain } = this.#plan;
+    this.#plannedNames = [...spelling, ...own, ...plain].map(({ name }) => name);
+  }
 
   /** @throws LockDoneError, and the errors of `source` */
   async acquire(): Promise<HeldLock> {
@@ -48,7 +56,7 @@ export class OnceCall {
     const { store, waiters } = this.context;
     // A keeper may lend some of the keys, so that no attempt asks for the first one.
     const isCombined = store.combinesMarks === true && !source.borrowing && !source.isTransferred;
-    let names = isCombined ? [...marksToRead(keys, settings), ...(settings.marksToPrefetch ?? [])] : [];
+    let names = isCombined ? [...this.#plannedNames, ...(settings.marksToPrefetch ?? [])] : [];
     // Behind other calls of this process, or the holder of a plain key, the first look at the marks can be far away.
     const mayLookLate = settings.spellings ? settings.waitMs > 0 : waiters.nextCall(keys[0]) !== undefined;
     if (!isCombined || mayLookLate) await this.#refuseDone().catch(this.#throwUnlessWaiting);
@@ -77,7 +85,9 @@ export class OnceCall {
   toCompletion(onUnmarked: (error: unknown) => void): Completion | undefined {
     if (!this.#granted) return undefined;
     const { grant, known } = this.#granted;
-    return { grant, marks: marksToWrite(this.keys, this.settings, known), onUnmarked };
+    const { spelling, own, plain } = this.#plan;
+    const keepsPlain = keysOfWork(this.keys, this.settings).length > 1 && known.get(this.settings.once!);
+    return { grant, marks: [...spelling, ...own, ...(keepsPlain ? [] : plain)], onUnmarked };
   }
 
   /** Resolves with undefined if marks have refused an attempt, but don't show that the work is done. */
@@ -85,6 +95,8 @@ export class OnceCall {
     try {
       return await this.source.acquire({ ...this.settings, waitMs, markQuery });
     } catch (error) {
+      if (markQuery?.found && this.#plannedNames.every((name) => markQuery.found!.includes(name)))
+        throw new LockDoneError(this.keys[0], this.settings.once!);
       if (markQuery?.found)
         return void (await this.#checkFound(markQuery.names, markQuery.found).catch(this.#throwUnlessWaiting));
       if (!(error instanceof LockBusyError)) throw error;
@@ -110,7 +122,9 @@ export class OnceCall {
     const grant = markQuery?.grantOf(lock);
     const known: KnownMarks = new Map(grant?.hasNoMarks ? markQuery!.names.map((name) => [name, false]) : []);
     this.source.borrowing?.refuseDone(this.keys, this.settings);
-    await this.#refuseDoneName(known);
+    // The marks of a former spelling are under another key.
+    const isNewWork = !this.settings.former && this.#plannedNames.every((name) => known.get(name) === false);
+    if (!isNewWork) await this.#refuseDoneName(known);
     this.#granted = grant && { grant, known };
   }
 

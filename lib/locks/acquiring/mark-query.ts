@@ -2,6 +2,9 @@ import type { AcquireResult } from '../../stores/lock-store.js';
 import type { MarkedGrant } from '../../stores/support/marked-grant.js';
 import type { StoredLock } from '../holding/store-client.js';
 
+/** Ends an attempt whose query has `found` marks. No caller sees it, so a repeat of completed work saves a stack trace. */
+export const MARKS_FOUND: Error = new Error('The attempt has found completion markers.');
+
 /** The marks that the attempts of one call look for, in a store with `combinesMarks`, and what they have learned. */
 export class MarkQuery {
   #found: readonly string[] | undefined;

@@ -40,9 +40,9 @@ export class MarkedRelease {
   }
 
   /** Resolves with whether the store still had the lock. Rejects with a `LockLostError` if it is lost meanwhile. */
-  async send(): Promise<boolean> {
+  send(): Promise<boolean> {
     const ofFirstKey = this.#releaseFirstKey();
-    return allTrue([ofFirstKey, this.#furtherKeys ?? RELEASED]);
+    return this.lock.keys.length === 1 ? ofFirstKey : allTrue([ofFirstKey, this.#furtherKeys ?? RELEASED]);
   }
 
   async #releaseFirstKey(): Promise<boolean> {

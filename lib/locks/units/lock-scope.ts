@@ -112,7 +112,7 @@ export function scopeOf(unit: Unit): LockScope | undefined {
 
 /** Returns the scopes whose work still runs, the innermost first. */
 export function scopesOf(units: Units = currentUnits()): LockScope[] {
-  return units.flatMap((unit) => scopeOf(unit) ?? []);
+  return units.map(scopeOf).filter((scope) => scope !== undefined);
 }
 
 /** Returns the innermost scope that `matches`. */
