@@ -1,4 +1,4 @@
-import { describe, expect, it } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
 import { inspect } from 'node:util';
 import {
   FencedTransactionError,
@@ -59,5 +59,29 @@ describe.each<[string, () => LockError]>([
     expect(String(error)).toBe(heading);
     expect(messageOf(error)).toBe(error.fullMessage);
     expect(Object.keys(error)).not.toContain('fullMessage');
+  });
+});
+
+describe('The text of a busy key', () => {
+  it('is formatted only when it is read', () => {
+    const since = new Date(0);
+    const format = jest.spyOn(since, 'toISOString');
+    const error = new LockBusyError(KEY, 1000, 0, { holder: { ...holder, since } });
+    expect([error.message, error.code]).toEqual([expect.stringContaining('Try again later'), 'LOCK_BUSY']);
+    expect(format).not.toHaveBeenCalled();
+    expect(error.situation).toContain('since 1970-01-01 00:00:00 UTC');
+  });
+
+  it('counts the expiry from the refusal, also if it is read much later', () => {
+    const now = jest.spyOn(Date, 'now').mockReturnValue(0);
+    const error = new LockBusyError(KEY, 30_000, 0, { holder });
+    now.mockRestore();
+    expect(error.fullMessage).toContain('at 1970-01-01 00:00:30 UTC');
+  });
+
+  it('is in a copy of the error, and can be read through a proxy and from a frozen error', () => {
+    const error = Object.freeze(new LockBusyError(KEY, 1000, 0, { holder }));
+    for (const view of [{ ...error }, JSON.parse(JSON.stringify(error)), new Proxy(error, {})])
+      expect(view.situation).toContain(KEY);
   });
 });

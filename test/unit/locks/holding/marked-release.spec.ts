@@ -1,5 +1,6 @@
 import { describe, expect, it, jest } from '@jest/globals';
-import { LockLostError } from '../../../../lib/common/errors.js';
+import { errorObservers } from '../../../../lib/common/error-observers.js';
+import { LockDoneError, LockLostError } from '../../../../lib/common/errors.js';
 import { withSettings } from '../../../../lib/locks/lock.options.js';
 import { Keeper } from '../../../../lib/locks/units/keeper.js';
 import { LockManager } from '../../../../lib/manager/lock-manager.js';
@@ -41,6 +42,27 @@ function start(changes: Partial<LockStore> = {}) {
   const sleep = (ms: number) => new Promise<void>((end) => runtime.timers.start(end, ms));
   return { locks, memory, outage, runtime, sleep };
 }
+
+describe('An attempt that reads the marks of its work', () => {
+  it('starts no search, neither for new work nor for a repeat, and builds one error for the repeat', async () => {
+    const { locks } = start();
+    const search = jest.spyOn(locks.context.completedWork, 'isDone');
+    const observe = jest.fn();
+    errorObservers.add(observe);
+    const results = [await locks.withLock('a', ONCE, ran), await locks.withLock('a', ONCE, ran)];
+    errorObservers.delete(observe);
+    expect(results).toEqual(['ran', undefined]);
+    expect(search).not.toHaveBeenCalled();
+    expect(observe.mock.calls).toEqual([[expect.any(LockDoneError)]]);
+  });
+
+  it('still finds the marks of a former spelling', async () => {
+    const { locks } = start();
+    await locks.withLock('old', ONCE, ran);
+    const former = { keys: ['old'], once: ONCE.once } as const;
+    expect(await locks.withLock('a', withSettings(ONCE, { former }), ran)).toBeUndefined();
+  });
+});
 
 describe('A release that writes the marks of its work', () => {
   it('renews the key until the store has them', async () => {
