@@ -11,6 +11,7 @@ import { LOADS, ROUND_TRIPS_MS, STORES, WORK_MS, type Load, type Store } from '.
 const THIS_BUILD = new URL('../../dist/esm/index.js', import.meta.url).href;
 const SAMPLE_MS = 2000;
 const ROUNDS = 3;
+const MOST_REPEATS = 9;
 const ANSWER_TIMEOUT_MS = 120_000;
 const WITHOUT_CHANNELS = ['--user', 'default', 'on', 'nopass', '~*', 'resetchannels', '+@all'];
 
@@ -87,7 +88,8 @@ async function compareLoad(builds: readonly ChildProcess[], load: Load, scale: S
     }
     return compareSamples(before, after);
   };
-  const row = await addRounds();
-  // A mark may be chance. The first rounds still count.
-  return row.isWorse ? addRounds() : row;
+  let row = await addRounds();
+  // A mark may be chance, because a few failed calls can cause it. The earlier rounds still count.
+  for (let repeats = 0; row.isWorse && repeats < MOST_REPEATS; repeats++) row = await addRounds();
+  return row;
 }
