@@ -47,5 +47,5 @@ body:
   - type: textarea
     id: logs
     attributes:
-      label: Logs, events, and the output of `npx nestjs-fenced-lock ls`
+      label: Logs, events, and the output of `node_modules/.bin/nestjs-fenced-lock ls`
       render: text

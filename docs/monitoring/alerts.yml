@@ -31,7 +31,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'Calls of {{ $labels.job }} have failed for minutes, because of a quarantine or a failover'
-          description: '"npx nestjs-fenced-lock status" shows the state of each server, and when it grants locks again.'
+          description: '"node_modules/.bin/nestjs-fenced-lock status" shows the state of each server, and when it grants locks again.'
           runbook: nestjs-fenced-lock/docs/runbook.md#lockstorepaused
 
       - alert: LockHolderStalled
@@ -77,7 +77,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'Hardly any call of {{ $labels.job }} gets the lock "{{ $labels.lock_label }}"'
-          description: Work under this lock hangs or takes too long. "npx nestjs-fenced-lock ls" shows who holds the key.
+          description: Work under this lock hangs or takes too long. "node_modules/.bin/nestjs-fenced-lock ls" shows who holds the key.
           runbook: nestjs-fenced-lock/docs/runbook.md#locknearlyalwaysbusy
 
       - alert: LockWaitsLong
@@ -105,7 +105,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'The scheduled job {{ $labels.lock_job }} has not run on time (reported by {{ $labels.job }})'
-          description: '"npx nestjs-fenced-lock jobs" shows its last runs.'
+          description: '"node_modules/.bin/nestjs-fenced-lock jobs" shows its last runs.'
           runbook: nestjs-fenced-lock/docs/runbook.md#lockjoboverdue
 
       - alert: LockJobOverdue
@@ -113,7 +113,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'The scheduled job {{ $labels.lock_job }} has not run on time (reported by {{ $labels.job }})'
-          description: '"npx nestjs-fenced-lock jobs" shows its last runs.'
+          description: '"node_modules/.bin/nestjs-fenced-lock jobs" shows its last runs.'
           runbook: nestjs-fenced-lock/docs/runbook.md#lockjoboverdue
 
       # An overdue job has its own alert.
@@ -122,7 +122,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'The latest run of the scheduled job {{ $labels.lock_job }} is not completed (reported by {{ $labels.job }})'
-          description: '"npx nestjs-fenced-lock jobs" shows why, and how to repeat or resolve the run.'
+          description: '"node_modules/.bin/nestjs-fenced-lock jobs" shows why, and how to repeat or resolve the run.'
           runbook: nestjs-fenced-lock/docs/runbook.md#lockjobincomplete
 
       - alert: LockJobIncomplete
@@ -130,7 +130,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'The latest run of the scheduled job {{ $labels.lock_job }} is not completed (reported by {{ $labels.job }})'
-          description: '"npx nestjs-fenced-lock jobs" shows why, and how to repeat or resolve the run.'
+          description: '"node_modules/.bin/nestjs-fenced-lock jobs" shows why, and how to repeat or resolve the run.'
           runbook: nestjs-fenced-lock/docs/runbook.md#lockjobincomplete
 
       # The run may only have more work than usual, so this pages nobody.
@@ -139,5 +139,5 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'A run of the scheduled job {{ $labels.lock_job }} takes far longer than expected (reported by {{ $labels.job }})'
-          description: '"npx nestjs-fenced-lock jobs" shows both durations, and the process.'
+          description: '"node_modules/.bin/nestjs-fenced-lock jobs" shows both durations, and the process.'
           runbook: nestjs-fenced-lock/docs/runbook.md#lockjobhanging

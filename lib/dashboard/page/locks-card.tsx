@@ -105,7 +105,8 @@ export function LocksCard({ state, keys, seenAt, isOutdated, say, ...table }: Lo
       )}
       {state.truncated && (
         <p class="note">
-          There are more locks than this page can show or search. To list all of them, run npx nestjs-fenced-lock ls.
+          There are more locks than this page can show or search. To list all of them, run
+          node_modules/.bin/nestjs-fenced-lock ls.
         </p>
       )}
     </section>

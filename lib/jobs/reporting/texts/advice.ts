@@ -6,7 +6,7 @@ import { situationOfRun, situationOfTimes, type RunSituation } from '../run-situ
 
 /* The advice for each situation is one sentence, at most one command, and the section of the runbook that has the rest. */
 
-export const CLI = 'npx nestjs-fenced-lock';
+export const CLI = 'node_modules/.bin/nestjs-fenced-lock';
 
 /** By the time somebody reads the advice, other runs can be open, and a range can have grown. So the commands name the times. */
 type Commands = Record<'retry' | 'retryFirst' | 'resolve' | 'pause' | 'forget', string>;

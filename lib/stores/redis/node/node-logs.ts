@@ -127,7 +127,7 @@ export function createNodeLogs(
   const warnOnce = logOnce(warn);
   const run: RunScript = async (script, keys, args) => {
     if (client.status !== 'ready')
-      throw new FailureError({ reason: 'not connected (`npx nestjs-fenced-lock status` shows why)' });
+      throw new FailureError({ reason: 'not connected (`node_modules/.bin/nestjs-fenced-lock status` shows why)' });
     return awaitReply(client.eval(script, keys.length, ...keys, ...args), TIMEOUT_MS, timers, onTimeout);
   };
   const replace: NodeLogs['archive']['replace'] = async (log, removed, added, keepForMs) => {

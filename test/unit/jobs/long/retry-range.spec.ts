@@ -88,7 +88,7 @@ describe('The retry of a range', () => {
 
   it('is advised by the command in the warning that frequent jobs share', async () => {
     await returnAt(5.2 / 60, { schedule: '* * * * *' });
-    expect(world.linesWith('These jobs have missed')[0]).toContain('`npx nestjs-fenced-lock jobs`');
+    expect(world.linesWith('These jobs have missed')[0]).toContain('`node_modules/.bin/nestjs-fenced-lock jobs`');
     await follow(await command());
     await pass(10_000);
     expect(started).toEqual(hours(1, 5).map((minute) => minute / 60));

@@ -10,7 +10,7 @@ const situations = (Object.keys(ADVICE) as RunSituation[]).filter((situation) =>
 describe('The advice', () => {
   it.each(situations)('is one sentence, at most one command, and a section of the runbook: %s', (situation) => {
     const [sentence, section] = advise(situation, 'bill', { first: 0, last: 1000 }, '').split(/ See \S+runbook\.md#/);
-    expect(sentence!.replace(/`npx [^`]+`/, '')).toMatch(/^[^.`]+\.$/);
+    expect(sentence!.replace(/`node_modules[^`]+`/, '')).toMatch(/^[^.`]+\.$/);
     expect(sections).toContain(section);
   });
 });

@@ -18,7 +18,7 @@ describe('After a machine has slept through a scheduled time, the advised retry 
     // Timers stand still while a machine sleeps.
     jest.setSystemTime(Number(DUE) + HOUR_MS);
     await pass(70_000);
-    const [, command] = /`npx nestjs-fenced-lock (jobs [^`]*--retry[^`]*)`/.exec(readLog('--retry'))!;
+    const [, command] = /`node_modules\/\.bin\/nestjs-fenced-lock (jobs [^`]*--retry[^`]*)`/.exec(readLog('--retry'))!;
     expect(work.done).toEqual([]);
 
     await pass(delayMs);

@@ -245,7 +245,7 @@ describe('Scheduled jobs with a lock', () => {
     await pass(30 * MINUTE_MS);
     const warning = warnings.find((line) => line.includes('Jobs.cron'));
     expect(warning).toMatch(
-      /No instance has had the job since\. .* run `npx nestjs-fenced-lock jobs "Jobs.cron" --forget`/,
+      /No instance has had the job since\. .* run `node_modules\/\.bin\/nestjs-fenced-lock jobs "Jobs.cron" --forget`/,
     );
   });
 

@@ -253,7 +253,7 @@ export function incompleteRuns(): void {
     await pass(60_000);
     const second = await start(classes());
     await pass(5000);
-    readLog('Run `npx nestjs-fenced-lock jobs` to see the cause');
+    readLog('Run `node_modules/.bin/nestjs-fenced-lock jobs` to see the cause');
     await follow(await readJobs(`${PHRASES.incompleteRun} ${NAME}`), '--retry');
     await follow(await readJobs(`${PHRASES.incompleteRun} Reports.send`), '--resolve');
     await expectEnd(second);

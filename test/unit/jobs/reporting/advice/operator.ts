@@ -86,7 +86,8 @@ export async function run(...words: string[]): Promise<string> {
 
 /** Lets a shell split the first command of a report into arguments, and runs it with one of the suggested flags. */
 export async function follow(report: string, flag: string): Promise<void> {
-  const [, command] = /`npx nestjs-fenced-lock (jobs [^`]*?) --\w+( --at \S+)?( --if-incomplete)?`/.exec(report)!;
+  const [, command] =
+    /`node_modules\/\.bin\/nestjs-fenced-lock (jobs [^`]*?) --\w+( --at \S+)?( --if-incomplete)?`/.exec(report)!;
   // The runbook says to resolve the times of the advised retry if nothing is left to do.
   const advice = flag === '--resolve' ? report.replace(/--retry( --at \S+) --if-incomplete/, '--resolve$1') : report;
   expect(advice).toContain(flag);

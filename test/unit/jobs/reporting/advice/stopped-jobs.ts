@@ -102,7 +102,7 @@ export function stoppedJobs(): void {
     const lock = await world.operator.acquire(KEY, { ttl: 600, autoRenew: false });
     await pass(200_000);
     const report = readLog('This instance has the job');
-    expect(report).toContain('`npx nestjs-fenced-lock ls`');
+    expect(report).toContain('`node_modules/.bin/nestjs-fenced-lock ls`');
     expect(report).not.toContain('--forget');
     expect((await world.operator.list()).locks).toEqual([expect.objectContaining({ key: KEY })]);
     await lock.release();
