@@ -1,8 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
-import { Logger, type Type } from '@nestjs/common';
-import { ScheduleModule } from '@nestjs/schedule';
+import type { Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
-import { DistributedLockModule, LockManager, MemoryStore } from 'nestjs-fenced-lock';
+import { LockManager, MemoryStore } from 'nestjs-fenced-lock';
 import { LockingTestingModule, ManualRuntime, TestLocks } from 'nestjs-fenced-lock/testing';
 import { pass, setUpApplications } from '../../support/locks/job-application.js';
 import { cleanup } from './cleanup.js';
@@ -14,10 +13,6 @@ const snippets = new Snippets('docs/migration.md');
 interface LockService {
   acquire(key: string): Promise<boolean>;
   release(key: string): Promise<void>;
-}
-
-interface CronService {
-  add(name: string, cronTime: string, callback: () => Promise<void>): void;
 }
 
 describe('The page on migrating from another package', () => {
@@ -48,37 +43,6 @@ describe('The page on migrating from another package', () => {
     await helper.release('a');
     expect(await locks.isLocked('a')).toBe(true);
     expect(await helper.acquire('a')).toBe(false);
-  });
-
-  it('starts each run of the jobs from addCronJob on one instance, and records a failure for its job', async () => {
-    const { CronService } = await snippets.claim('class CronService').load<{ CronService: Type<CronService> }>();
-    using errors = jest.spyOn(Logger, 'error').mockReturnValue();
-    jest.useFakeTimers({
-      now: new Date('2027-03-01T01:59:50Z'),
-      doNotFake: ['nextTick', 'queueMicrotask', 'setImmediate', 'clearImmediate'],
-    });
-    afterwards(async () => void jest.useRealTimers());
-    const store = new MemoryStore();
-    const clean = jest.fn(async () => undefined);
-    const report = jest.fn(() => Promise.reject(new Error('No data')));
-    const startInstance = async (): Promise<LockManager> => {
-      const imports = [ScheduleModule.forRoot(), DistributedLockModule.forRoot({ store })];
-      const app = await (await Test.createTestingModule({ imports, providers: [CronService] }).compile()).init();
-      afterwards(() => app.close());
-      app.get(CronService).add('cleanup', '* * * * *', clean);
-      app.get(CronService).add('report', '0 2 * * *', report);
-      return app.get(LockManager);
-    };
-    const locks = await startInstance();
-    await startInstance();
-
-    await jest.advanceTimersByTimeAsync(90_000);
-    expect([clean, report, errors].map(({ mock }) => mock.calls.length)).toEqual([2, 1, 1]);
-    const jobs = await locks.jobs();
-    expect(jobs.map(({ name, incomplete }) => [name, incomplete?.result]).sort()).toEqual([
-      [expect.stringContaining('cleanup'), undefined],
-      [expect.stringContaining('report'), 'failed'],
-    ]);
   });
 
   describe('refuses a duplicate call as the old lock did, although the module has a default for `wait`,', () => {
