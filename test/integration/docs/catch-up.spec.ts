@@ -53,7 +53,7 @@ it('The page on scheduled jobs shows a retry that starts a run only once, unless
     .code.trim()
     .replace(/--at \S+/, `--at ${missed}`)
     .split('\n')
-    .map((line) => line.split(' ').slice(2));
+    .map((line) => line.split(' ').slice(1));
   const clean = jest.fn();
   const decorators = [Cron('0 2 * * *', UTC), WithLock('job:cleanup')];
   await stayDownUntil('2027-03-02T02:10Z', jobClass('CleanupService.clean', decorators, clean, [ScheduledTime()]));

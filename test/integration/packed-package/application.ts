@@ -65,7 +65,7 @@ export class Application {
 
   /** Runs the command line of the package. */
   cli(...args: string[]): Promise<string> {
-    return this.run('npx', '--no-install', 'nestjs-fenced-lock', ...args);
+    return this.run('node_modules/.bin/nestjs-fenced-lock', ...args);
   }
 }
 
