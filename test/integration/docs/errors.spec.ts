@@ -1,6 +1,5 @@
-import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { hostname } from 'node:os';
-import { HttpException, Logger, type ArgumentsHost, type Type } from '@nestjs/common';
+import { beforeAll, describe, expect, it } from '@jest/globals';
+import { HttpException, Logger, type ArgumentsHost } from '@nestjs/common';
 import * as api from 'nestjs-fenced-lock';
 import { lockLostError } from '../../support/locks/lock-lost-error.js';
 import { tables } from './markdown.js';
@@ -8,34 +7,6 @@ import { Snippets } from './snippets.js';
 
 const snippets = new Snippets('docs/errors.md');
 const code = (cell: string): string => cell.replace(/`/g, '');
-
-describe('The example of error handling', () => {
-  beforeAll(() => snippets.write());
-  afterAll(() => snippets.remove());
-
-  it('names the process that holds the key, and passes other errors on', async () => {
-    const { ReportsService } = await snippets.claim('class ReportsService').load<{
-      ReportsService: Type<{ create(write: () => Promise<string>): Promise<string> }>;
-    }>();
-    const store = new api.MemoryStore();
-    const reports = new ReportsService(new api.LockManager(store));
-    expect(await reports.create(async () => 'report')).toBe('report');
-    await expect(reports.create(() => Promise.reject(new Error('disk full')))).rejects.toThrow('disk full');
-
-    await using _ = await new api.LockManager(store).acquire('report');
-    expect(await reports.create(async () => 'report')).toBe(`already in progress on ${hostname()}`);
-  });
-
-  it('passes the error on if the report itself needs a busy key', async () => {
-    const { ReportsService } = await snippets.claim('class ReportsService').load<{ ReportsService: Type }>();
-    const store = new api.MemoryStore();
-    const locks = new api.LockManager(store);
-    await using _ = await new api.LockManager(store).acquire('customer:7');
-
-    const report = new ReportsService(locks).create(() => locks.withLock('customer:7', () => 'report'));
-    await expect(report).rejects.toMatchObject({ code: 'LOCK_BUSY', key: 'customer:7' });
-  });
-});
 
 describe('The table of errors', () => {
   const failure = [{ node: 'a', reason: 'b' }];

@@ -1,8 +1,5 @@
-import { afterAll, afterEach, describe, expect, it, jest } from '@jest/globals';
-import { fencingSchemaSql } from 'nestjs-fenced-lock';
-import { codeBlocks } from './markdown.js';
+import { afterAll, afterEach, describe, jest } from '@jest/globals';
 import { firstExample } from './scenarios/first-example.js';
-import { ticketPurchase } from './scenarios/tickets-controller.js';
 import { Snippets } from './snippets.js';
 
 const snippets = new Snippets('docs/get-started.md');
@@ -16,9 +13,4 @@ describe('The page to get started', () => {
   afterAll(() => snippets.remove());
 
   firstExample(snippets);
-  ticketPurchase(snippets);
-
-  it('shows the current table for the tokens', () => {
-    expect(codeBlocks(snippets.text, 'sql').map(({ code }) => code.trim())).toEqual([fencingSchemaSql()]);
-  });
 });

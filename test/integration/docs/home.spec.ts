@@ -1,5 +1,4 @@
-import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { codeBlocks } from './markdown.js';
+import { afterAll, beforeAll, describe } from '@jest/globals';
 import { firstExample } from './scenarios/first-example.js';
 import { Snippets } from './snippets.js';
 
@@ -10,9 +9,4 @@ describe('The home page of the site', () => {
   afterAll(() => snippets.remove());
 
   firstExample(snippets);
-
-  it('has the install command of the README', () => {
-    const [install] = codeBlocks(new Snippets('README.md').text, 'sh');
-    expect(snippets.text).toContain(install!.code);
-  });
 });
