@@ -5,12 +5,15 @@ import type { Contender } from './contenders/contender.js';
 import {
   openAcquire,
   openDecorated,
+  openDecoratedOnce,
   openOnPostgres,
   openOtherBuild,
   openWithFallback,
 } from './contenders/fenced-lock.js';
 import { INSTANT_OTHER, INSTANT_OWN, INSTANT_PLAIN } from './contenders/instant-socket.js';
+import { withMark } from './contenders/marking.js';
 import { MAIN_PEERS, PEERS } from './contenders/peers.js';
+import { REFUSING_PEERS } from './contenders/refusing.js';
 
 /** The baseline of most scenarios. */
 export const BARE_REDIS: Contender = { id: 'bare Redis', open: openBareRedis };
@@ -28,6 +31,16 @@ export const ON_POSTGRES: Contender = { id: 'fenced-lock: PostgreSQL', open: ope
 
 /** Its first URL is that of the database. */
 export const WITH_FALLBACK: Contender = { id: 'fenced-lock: fallback', open: openWithFallback };
+
+/** Their `lock` rejects at once if the key is busy, with an error that Nest answers with status 409. */
+export const REFUSING_CONTENDERS: readonly Contender[] = [BARE_REDIS, DECORATED, ...REFUSING_PEERS];
+
+/** Their `lock` skips the work if it has been completed for this key. */
+export const ONCE_CONTENDERS: readonly Contender[] = [
+  withMark(BARE_REDIS),
+  { id: 'fenced-lock: once', open: openDecoratedOnce },
+  ...REFUSING_PEERS.map(withMark),
+];
 
 const FAST_POLL_MS = 5;
 
@@ -73,6 +86,8 @@ export function findContender(id: string): Contender {
     WITH_FALLBACK,
     ...PEERS,
     ...CALLBACK_PEERS,
+    ...REFUSING_PEERS,
+    ...ONCE_CONTENDERS,
     ...HANDOFF_CONTENDERS,
   ];
   const contender = all.find((candidate) => candidate.id === id);

@@ -26,23 +26,18 @@ export interface Comparison {
   readonly benchmarks: readonly Benchmark[];
   /** The number of counted rounds, before `--rounds` and `--smoke` change it. */
   readonly rounds: number;
+  /** What the table calls an operation. Default: `locks`. */
+  readonly unit?: string;
   /** Contenders that could not take part, with the reason. */
   readonly leftOut?: readonly string[];
 }
-
-const COLUMNS: readonly Column[] = [
-  { key: 'ratio', head: 'time ratio', digits: 2 },
-  { key: 'ratioQuartiles', head: 'quartiles', digits: 2 },
-  { key: 'perSecond', head: 'locks/s' },
-  { key: 'cpuUs', head: 'CPU µs' },
-];
 
 /**
  * Runs all benchmarks in every round, so that other load on the machine affects all of them alike. Compares the total
  * time, because a median would leave out the pauses for garbage collection.
  */
 export async function measure(comparison: Comparison, scale: Scale): Promise<Table> {
-  const { title, about = '', benchmarks, leftOut = [] } = comparison;
+  const { title, about = '', benchmarks, unit = 'locks', leftOut = [] } = comparison;
   const samples = benchmarks.map((): Sample[] => []);
   for (let round = -scale.warmUpRounds; round < scaleRounds(comparison.rounds, scale); round++) {
     for (let offset = 0; offset < benchmarks.length; offset++) {
@@ -55,7 +50,13 @@ export async function measure(comparison: Comparison, scale: Scale): Promise<Tab
   const rows = benchmarks.map(({ name, role }, index): Row => {
     return { name, role, figures: summarize(samples[index]!, samples[0]!) };
   });
-  return { title, about, columns: COLUMNS, chart: { column: 'ratio', better: 'lower' }, rows, leftOut };
+  const columns: Column[] = [
+    { key: 'ratio', head: 'time ratio', digits: 2 },
+    { key: 'ratioQuartiles', head: 'quartiles', digits: 2 },
+    { key: 'perSecond', head: `${unit}/s` },
+    { key: 'cpuUs', head: 'CPU µs' },
+  ];
+  return { title, about, columns, chart: { column: 'ratio', better: 'lower' }, rows, leftOut };
 }
 
 function summarize(samples: readonly Sample[], baseline: readonly Sample[]): Row['figures'] {

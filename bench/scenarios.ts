@@ -20,34 +20,49 @@ export const SCENARIOS: readonly Scenario[] = [
     run: async (settings) => (await import('./scenarios/uncontended.js')).protectCallbacks(settings),
   },
   {
-    name: 'overhead',
-    nodes: 1,
-    run: async (settings) => (await import('./scenarios/overhead.js')).measureOverhead(settings),
-  },
-  {
-    name: 'lone-new-keys',
-    nodes: 1,
-    skipInSmoke: true,
-    run: async (settings) => (await import('./scenarios/uncontended.js')).lockNewKeysOneAtATime(settings),
-  },
-  {
     name: 'lone-3',
     nodes: 3,
     skipInSmoke: true,
     run: async (settings) => (await import('./scenarios/uncontended.js')).lockOnThreeNodes(settings),
   },
   {
-    name: 'steady',
-    isCited: true,
-    nodes: 1,
-    skipInSmoke: true,
-    run: async (settings) => (await import('./scenarios/uncontended.js')).lockSteadily(settings),
-  },
-  {
     name: 'steady-new-keys',
     isCited: true,
     nodes: 1,
     run: async (settings) => (await import('./scenarios/uncontended.js')).lockNewKeysSteadily(settings),
+  },
+  {
+    name: 'routes-express',
+    nodes: 1,
+    skipInSmoke: true,
+    run: async (settings) => (await import('./scenarios/routes.js')).measureRoutes(settings, 'Express'),
+  },
+  {
+    name: 'routes-fastify',
+    nodes: 1,
+    run: async (settings) => (await import('./scenarios/routes.js')).measureRoutes(settings, 'Fastify'),
+  },
+  {
+    name: 'refused',
+    nodes: 1,
+    run: async (settings) => (await import('./scenarios/refused.js')).refuseCalls(settings),
+  },
+  {
+    name: 'once-lone',
+    nodes: 1,
+    skipInSmoke: true,
+    run: async (settings) => (await import('./scenarios/once.js')).runOneAtATime(settings),
+  },
+  {
+    name: 'once-steady',
+    nodes: 1,
+    skipInSmoke: true,
+    run: async (settings) => (await import('./scenarios/once.js')).runSteadily(settings),
+  },
+  {
+    name: 'once-repeat',
+    nodes: 1,
+    run: async (settings) => (await import('./scenarios/once.js')).repeatCompletedWork(settings),
   },
   {
     name: 'round-trips',
@@ -95,10 +110,6 @@ export const SCENARIOS: readonly Scenario[] = [
     nodes: 1,
     server: 'postgres',
     run: async (settings) => (await import('./scenarios/heap.js')).measureHeap(settings),
-  },
-  {
-    name: 'routes',
-    run: async (settings) => (await import('./scenarios/routes.js')).measureRoutes(settings),
   },
   {
     name: 'jobs',

@@ -24,7 +24,7 @@ export interface OpenContender {
 
 /** What a worker process can do with one of its contenders. */
 export interface WorkerTasks {
-  /** Measures a workload on keys that no other client uses. The workload must be the same each time. */
+  /** Measures a workload, which must be the same each time. */
   readonly takeSample: (client: LockClient, workload: KeyWorkload) => Promise<Sample>;
   /** Lets callers compete for their keys, for a time. */
   readonly competeForTime: (client: LockClient, settings: TimedCompetition) => Promise<Competition>;
@@ -34,8 +34,13 @@ type TaskSettings<Task extends keyof WorkerTasks> = Parameters<WorkerTasks[Task]
 type TaskResult<Task extends keyof WorkerTasks> = Awaited<ReturnType<WorkerTasks[Task]>>;
 
 export interface KeyWorkload extends Workload {
-  /** Whether the same keys are locked again and again, or each lock has a new key. */
-  readonly keys: 'reused' | 'new';
+  /**
+   * - `reused`: the same keys again and again.
+   * - `new`: a new key for each lock.
+   * - `held`: a key that another process holds.
+   * - `completed`: a key whose work is done, for contenders that remember that.
+   */
+  readonly keys: 'reused' | 'new' | 'held' | 'completed';
 }
 
 /** Times are in ms on the clock of `machineTime`. */

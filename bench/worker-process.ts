@@ -4,8 +4,16 @@ import { randomInt } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { machineTime } from '../test/support/processes/machine-time.js';
 import { findContender } from './contenders.js';
-import { lockNewKeys, lockSameKeys, openChecked, runContenders, type LockClient } from './contenders/contender.js';
-import { sampler, type Sample, type Sampler } from './measure.js';
+import {
+  lockHeldKey,
+  lockNewKeys,
+  lockSameKeys,
+  openChecked,
+  repeatWork,
+  runContenders,
+  type LockClient,
+} from './contenders/contender.js';
+import { sampler, type Operation, type Sample, type Sampler } from './measure.js';
 import type {
   Competition,
   Grant,
@@ -21,11 +29,17 @@ import type {
 /** Kept between samples, so that each sample continues with the next keys. */
 const samplers = new Map<LockClient, Sampler>();
 
+const OPERATIONS: Record<KeyWorkload['keys'], (client: LockClient) => Operation> = {
+  reused: lockSameKeys,
+  new: lockNewKeys,
+  held: lockHeldKey,
+  completed: repeatWork,
+};
+
 const TASKS: WorkerTasks = { takeSample, competeForTime };
 
 async function takeSample(client: LockClient, workload: KeyWorkload): Promise<Sample> {
-  const lockKeys = workload.keys === 'new' ? lockNewKeys : lockSameKeys;
-  const take = samplers.get(client) ?? sampler(workload, lockKeys(client));
+  const take = samplers.get(client) ?? sampler(workload, OPERATIONS[workload.keys](client));
   samplers.set(client, take);
   return take();
 }

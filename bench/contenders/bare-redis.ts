@@ -3,6 +3,7 @@
  * cleanup.
  */
 import { createHash, randomUUID } from 'node:crypto';
+import { ConflictException } from '@nestjs/common';
 import type { Redis } from 'ioredis';
 import { LockScripts, type ScriptCall } from '../../lib/stores/redis/node/lock-scripts.js';
 import { FENCE_RETENTION_MS } from '../../lib/stores/redis/node/lua.js';
@@ -63,7 +64,7 @@ function bareLock(name: string, nodes: readonly BareNode[]): LockClient {
     role: 'limit',
     async lock(key, work) {
       const owner = randomUUID();
-      if (!(await acquire(key, owner))) throw new Error(`${key} is taken`);
+      if (!(await acquire(key, owner))) throw new ConflictException(`${key} is taken`);
       if (work) await work();
       if (!(await release(key, owner))) throw new Error(`${key} was not held`);
     },

@@ -41,6 +41,8 @@ export interface LockClient {
 
 /** The default of nestjs-fenced-lock. */
 export const TTL_MS = 30_000;
+/** How long completed work is remembered. */
+export const REMEMBER_MS = 3_600_000;
 export const POLL_MS = 50;
 /** Far more keys than concurrent operations, so that a slow operation never meets the next one on its key. */
 export const KEY_COUNT = 8192;
@@ -59,6 +61,38 @@ export function lockSameKeys(client: LockClient, keyCount = KEY_COUNT): Operatio
 export function lockNewKeys(client: LockClient): Operation {
   const prefix = `${KEY_PREFIX}${process.pid}-`;
   return (index) => client.lock(`${prefix}${index}`);
+}
+
+/** The key that `whileHeld` locks. */
+export const HELD_KEY = `${KEY_PREFIX}held`;
+
+/** Runs a function while this client holds `HELD_KEY`. The function must end within the ttl. */
+export async function whileHeld<T>(holder: LockClient, run: () => Promise<T>): Promise<T> {
+  let result: T | undefined;
+  await holder.lock(HELD_KEY, async () => void (result = await run()));
+  return result as T;
+}
+
+/** Returns an operation that asks for `HELD_KEY`, and rejects unless that key is refused as busy. */
+export function lockHeldKey(client: LockClient): Operation {
+  const onGrant = (): never => {
+    throw new Error(`${client.name} got a key that another client holds`);
+  };
+  const onError = (error: Error): void => {
+    if (error.name !== 'LockBusyError' && error.name !== 'ConflictException') throw error;
+  };
+  return () => client.lock(HELD_KEY).then(onGrant, onError);
+}
+
+/** Returns an operation that always asks for the same work, and rejects if that runs a second time. */
+export function repeatWork(client: LockClient): Operation {
+  const key = `${KEY_PREFIX}repeated-${process.pid}`;
+  let hasRun = false;
+  const work = async (): Promise<void> => {
+    if (hasRun) throw new Error(`${client.name} ran completed work again`);
+    hasRun = true;
+  };
+  return () => client.lock(key, work);
 }
 
 /** Returns the argument for a method that has the rest of the key in its decorator. */

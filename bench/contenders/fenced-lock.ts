@@ -2,7 +2,15 @@
 import { Injectable, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import type { DistributedLockModuleOptions, LockManager as LockManagerType } from 'nestjs-fenced-lock';
-import { idOf, KEY_PREFIX, TTL_MS, type ClientOptions, type LockClient, type OpenClient } from './contender.js';
+import {
+  idOf,
+  KEY_PREFIX,
+  REMEMBER_MS,
+  TTL_MS,
+  type ClientOptions,
+  type LockClient,
+  type OpenClient,
+} from './contender.js';
 
 export type Build = typeof import('nestjs-fenced-lock');
 
@@ -21,6 +29,11 @@ export const { kubernetes } = await importStore<typeof import('nestjs-fenced-loc
 class DecoratedService {
   @WithLock(`${KEY_PREFIX}{0}`)
   async lock(_id: string, work?: () => Promise<void>): Promise<void> {
+    await work?.();
+  }
+
+  @WithLock(`${KEY_PREFIX}{0}`, { once: 'payment', rememberFor: `${REMEMBER_MS}ms` })
+  async lockOnce(_id: string, work?: () => Promise<void>): Promise<void> {
     await work?.();
   }
 }
@@ -95,6 +108,16 @@ export const openDecorated: OpenClient = async (options) => {
     name: 'nestjs-fenced-lock, @WithLock',
     role: 'ours',
     lock: (key, work) => service.lock(idOf(key), work),
+    close,
+  };
+};
+
+export const openDecoratedOnce: OpenClient = async (options) => {
+  const { service, close } = await startApplication(redisOptions(options));
+  return {
+    name: 'nestjs-fenced-lock, @WithLock',
+    role: 'ours',
+    lock: (key, work) => service.lockOnce(idOf(key), work),
     close,
   };
 };

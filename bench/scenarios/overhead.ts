@@ -10,11 +10,10 @@ const ROUNDS = 40;
 /** Enough for a garbage collection in each sample, so that the median includes its cost. */
 const LOCKS = 2500;
 
-/** Measures the CPU time that this build, and the other one if there is one, adds to plain commands. */
+/** Measures the CPU time that this build and the other one add to plain commands. */
 export function measureOverhead(settings: ScenarioSettings): Promise<Table> {
-  const { urls, otherClone } = settings;
+  const { urls, otherClone = '' } = settings;
   const options = { urls, waits: false };
-  if (otherClone === undefined) return compare([INSTANT_PLAIN, ...INSTANT_OWN], options, settings);
   return withOtherBuild(otherClone, (otherBuild) =>
     compare([INSTANT_PLAIN, ...INSTANT_OTHER, ...INSTANT_OWN], { ...options, otherBuild }, settings),
   );

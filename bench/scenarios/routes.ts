@@ -1,81 +1,123 @@
-import { Agent, get } from 'node:http';
+import { Agent, request } from 'node:http';
+import type { Redis } from 'ioredis';
 import { ChildProcess } from '../../test/support/processes/child-process.js';
-import { median } from '../measure.js';
-import { scaleOperations, scaleRounds, type ScenarioSettings } from '../scenario.js';
+import { REFUSING_CONTENDERS } from '../contenders.js';
+import { connectAll, disconnectAll } from '../contenders/connections.js';
+import { HELD_KEY, idOf, runContenders, whileHeld, type LockClient } from '../contenders/contender.js';
+import { measure, sampler, type Benchmark, type Sample, type Sampler } from '../measure.js';
+import { scaleContenders, scaleOperations, type ScenarioSettings } from '../scenario.js';
 import type { Row, Table } from '../table.js';
 
-const ROUNDS = 60;
+const ROUNDS = 20;
 const REQUESTS = 1000;
-const CONNECTIONS = 8;
+const CONNECTIONS = 16;
 
-const VARIANTS = {
-  without: 'without the module',
-  before: 'before the first lock',
-  after: 'after the first lock',
-} as const;
+type Platform = 'Express' | 'Fastify';
 
-export type Variant = keyof typeof VARIANTS;
+/** The argument of routes-process.ts. */
+export interface ApplicationSettings {
+  readonly platform: Platform;
+  readonly contenderId: string;
+  readonly urls: readonly string[];
+}
 
 interface Application {
-  readonly name: string;
   readonly process: ChildProcess;
   readonly port: number;
-  /** The CPU time of one request in each round, in µs. */
-  readonly samples: number[];
+  readonly agent: Agent;
+  /** A client of the same package in this process. */
+  readonly holder: LockClient;
 }
 
-/** Each variant has its own process, because an async context slows down all promises of a process. */
-export async function measureRoutes(settings: ScenarioSettings): Promise<Table> {
-  const applications = await Promise.all((Object.keys(VARIANTS) as Variant[]).map(start));
-  const agent = new Agent({ keepAlive: true });
-  try {
-    for (let round = -settings.warmUpRounds; round < scaleRounds(ROUNDS, settings); round++) {
-      // At the same time, so that the load of the machine affects all variants alike.
-      const count = scaleOperations(REQUESTS / CONNECTIONS, settings);
-      const times = await Promise.all(applications.map((application) => measureRound(application, agent, count)));
-      if (round >= 0) applications.forEach(({ samples }, index) => samples.push(times[index]!));
-    }
-  } finally {
-    agent.destroy();
-    await Promise.all(applications.map(({ process }) => process.kill()));
+interface Route {
+  readonly name: string;
+  readonly status: number;
+  readonly pathOf: (index: number) => string;
+  /** Whether this process holds the key of the route. */
+  readonly isBusy?: boolean;
+  /** Whether the other packages have no rows, because they add nothing to the route. */
+  readonly omitsPeers?: boolean;
+}
+
+/** The route without a lock comes last, because a process has its async context from the first lock on. */
+const ROUTES: readonly Route[] = [
+  { name: 'locked', status: 201, pathOf: (index) => `/locked/${index}` },
+  { name: 'refused', status: 409, pathOf: () => `/locked/${idOf(HELD_KEY)}`, isBusy: true },
+  { name: 'no lock', status: 201, pathOf: (index) => `/free/${index}`, omitsPeers: true },
+];
+
+/** Each contender has its own application in its own process. This process sends the requests. */
+export async function measureRoutes(settings: ScenarioSettings, platform: Platform): Promise<Table> {
+  const { urls } = settings;
+  await using resources = new AsyncDisposableStack();
+  const redis = resources.adopt(await connectAll(urls), disconnectAll)[0]!;
+  const contenders = scaleContenders(REFUSING_CONTENDERS, settings);
+  const { results: applications, leftOut } = await runContenders(contenders, async (contender) => {
+    const holder = resources.adopt(await contender.open({ urls, waits: false }), (client) => client.close());
+    const args = [JSON.stringify({ platform, contenderId: contender.id, urls } satisfies ApplicationSettings)];
+    const process = await ChildProcess.start(new URL('./routes-process.ts', import.meta.url), { args });
+    resources.defer(async () => void (await process.kill()));
+    const agent = resources.adopt(new Agent({ keepAlive: true }), (opened) => opened.destroy());
+    return { process, port: await process.next<number>(undefined, 120_000), agent, holder };
+  });
+  const rows: Row[] = [];
+  for (const route of ROUTES) {
+    const benchmarks = applications
+      .filter(({ holder }) => !(route.omitsPeers && holder.role === 'peer'))
+      .map((application): Benchmark => {
+        const { name, role } = application.holder;
+        return { name: `${route.name}: ${name}`, role, takeSample: sampleRoute(route, application, redis, settings) };
+      });
+    const table = await measure({ title: route.name, benchmarks, rounds: ROUNDS }, settings);
+    rows.push(...withCpuRatio(table.rows));
   }
   return {
-    title: 'A route without a lock',
+    title: `Routes on ${platform}`,
     about:
-      'CPU time of an Express application for a route that only returns a small object. From its first lock on, a process has an async context. The ratio is the median of the ratios of all rounds.',
+      `Another process sends requests over ${CONNECTIONS} connections. Each locked request has a new key, and a refused one gets status 409. ` +
+      'The CPU time is that of the application and Redis together. Each ratio compares with the application that has plain commands instead of the module.',
     columns: [
-      { key: 'ratio', head: 'CPU ratio', digits: 2 },
+      { key: 'cpuRatio', head: 'CPU ratio', digits: 2 },
       { key: 'cpuUs', head: 'CPU µs' },
+      { key: 'perSecond', head: 'requests/s' },
     ],
-    rows: applications.map((application) => toRow(application, applications[0]!)),
-    chart: { column: 'ratio', better: 'lower' },
+    rows,
+    chart: { column: 'cpuRatio', better: 'lower' },
+    leftOut,
   };
 }
 
-async function start(variant: Variant): Promise<Application> {
-  const process = await ChildProcess.start(new URL('./routes-process.ts', import.meta.url), { args: [variant] });
-  return { name: VARIANTS[variant], process, port: await process.next<number>(undefined, 120_000), samples: [] };
+function sampleRoute(route: Route, application: Application, redis: Redis, settings: ScenarioSettings): Sampler {
+  const workload = { operations: scaleOperations(REQUESTS, settings), concurrency: CONNECTIONS };
+  const sendRequests = sampler(workload, (index) => send(application, route.pathOf(index), route.status));
+  const takeSample = async (): Promise<Sample> => {
+    const before = await readCpuUs(application, redis);
+    const { msPerOperation } = await sendRequests();
+    return { msPerOperation, cpuUs: ((await readCpuUs(application, redis)) - before) / workload.operations };
+  };
+  return route.isBusy ? () => whileHeld(application.holder, takeSample) : takeSample;
 }
 
-/** @param count the number of requests on each connection */
-async function measureRound({ process, port }: Application, agent: Agent, count: number): Promise<number> {
-  const readCpu = (): Promise<number> => {
-    process.send('cpu');
-    return process.next<number>();
-  };
-  const send = (): Promise<unknown> =>
-    new Promise((resolve, reject) => {
-      get({ host: '127.0.0.1', port, agent }, (response) => response.resume().on('end', resolve)).on('error', reject);
+function send({ port, agent }: Application, path: string, status: number): Promise<void> {
+  return new Promise((resolve, reject) => {
+    const sent = request({ host: '127.0.0.1', port, path, method: 'POST', agent }, (response) => {
+      if (response.statusCode !== status) reject(new Error(`${path} has the status ${response.statusCode}`));
+      response.resume().on('end', resolve);
     });
-  const sendAll = async (): Promise<void> => {
-    for (let sent = 0; sent < count; sent++) await send();
-  };
-  const before = await readCpu();
-  await Promise.all(Array.from({ length: CONNECTIONS }, sendAll));
-  return ((await readCpu()) - before) / (count * CONNECTIONS);
+    sent.on('error', reject).end();
+  });
 }
 
-function toRow({ name, samples }: Application, baseline: Application): Row {
-  const ratio = median(samples.map((sample, round) => sample / baseline.samples[round]!));
-  return { name, role: samples === baseline.samples ? 'limit' : 'ours', figures: { ratio, cpuUs: median(samples) } };
+/** Returns the CPU time that the application and Redis have used so far. */
+async function readCpuUs({ process }: Application, redis: Redis): Promise<number> {
+  process.send('cpu');
+  const applicationUs = await process.next<number>();
+  const redisTimes = (await redis.info('cpu')).matchAll(/^used_cpu_(?:sys|user):(.+)/gm);
+  return redisTimes.reduce((sum, [, seconds]) => sum + Number(seconds) * 1e6, applicationUs);
+}
+
+/** The process that sends the requests also needs time, so the CPU time says more than the rate. */
+function withCpuRatio(rows: readonly Row[]): Row[] {
+  const cpuUsOf = ({ figures }: Row): number => Number(figures['cpuUs']);
+  return rows.map((row) => ({ ...row, figures: { ...row.figures, cpuRatio: cpuUsOf(row) / cpuUsOf(rows[0]!) } }));
 }

@@ -10,9 +10,7 @@ import { WorkerGroup, type KeyWorkload } from '../worker-group.js';
 type Load = Omit<KeyWorkload, 'operations'>;
 
 const ONE_AT_A_TIME: Load = { concurrency: 1, keys: 'reused' };
-const STEADY: Load = { concurrency: 64, keys: 'reused' };
-const OWN_CONTENDERS = [BARE_REDIS, FENCED_LOCK, DECORATED];
-const STEADY_CONTENDERS = [...OWN_CONTENDERS, ...MAIN_PEERS, ...FASTEST_PEERS];
+const STEADY_CONTENDERS = [BARE_REDIS, FENCED_LOCK, DECORATED, ...MAIN_PEERS, ...FASTEST_PEERS];
 
 export function lockOneAtATime(settings: ScenarioSettings): Promise<Table> {
   return lockFreeKeys(settings, [BARE_REDIS, BARE_SCRIPTS, FENCED_LOCK, DECORATED, ...PEERS], ONE_AT_A_TIME, {
@@ -34,11 +32,6 @@ export function protectCallbacks(settings: ScenarioSettings): Promise<Table> {
   });
 }
 
-export function lockNewKeysOneAtATime(settings: ScenarioSettings): Promise<Table> {
-  const load: Load = { ...ONE_AT_A_TIME, keys: 'new' };
-  return lockFreeKeys(settings, OWN_CONTENDERS, load, { title: 'One free lock, new keys', rounds: 40 });
-}
-
 export function lockOnThreeNodes(settings: ScenarioSettings): Promise<Table> {
   return lockFreeKeys(settings, [BARE_REDIS, FENCED_LOCK, ...MAIN_PEERS], ONE_AT_A_TIME, {
     title: 'One free lock, three nodes',
@@ -46,16 +39,8 @@ export function lockOnThreeNodes(settings: ScenarioSettings): Promise<Table> {
   });
 }
 
-export function lockSteadily(settings: ScenarioSettings): Promise<Table> {
-  return lockFreeKeys(settings, STEADY_CONTENDERS, STEADY, {
-    title: '64 free locks at once',
-    about: 'The next lock is requested as soon as one is released.',
-    rounds: 25,
-  });
-}
-
 export function lockNewKeysSteadily(settings: ScenarioSettings): Promise<Table> {
-  const load: Load = { ...STEADY, keys: 'new' };
+  const load: Load = { concurrency: 64, keys: 'new' };
   return lockFreeKeys(settings, STEADY_CONTENDERS, load, { title: '64 free locks at once, new keys', rounds: 25 });
 }
 
@@ -64,7 +49,7 @@ export async function lockFreeKeys(
   settings: ScenarioSettings,
   contenders: readonly Contender[],
   load: Load,
-  comparison: Pick<Comparison, 'title' | 'about' | 'rounds'>,
+  comparison: Pick<Comparison, 'title' | 'about' | 'rounds' | 'unit'>,
   options: ClientOptions = { urls: settings.urls, waits: false },
 ): Promise<Table> {
   // With 64 at once, a process needs about 100,000 locks to reach its final speed.

@@ -1,12 +1,16 @@
 import { describe, expect, it } from '@jest/globals';
+import { ConflictException } from '@nestjs/common';
 import { MemoryStore } from 'nestjs-fenced-lock';
 import {
   checkExclusion,
   KEY_COUNT,
+  lockHeldKey,
   lockNewKeys,
   lockSameKeys,
   openChecked,
+  repeatWork,
   runContenders,
+  whileHeld,
   type Contender,
   type LockClient,
 } from '../../../bench/contenders/contender.js';
@@ -36,7 +40,7 @@ function exclusiveLock(waits: boolean): Lock {
       await work?.();
       return release();
     }
-    if (!(await store.acquire(key, owner, 30_000)).acquired) throw new Error('taken');
+    if (!(await store.acquire(key, owner, 30_000)).acquired) throw new ConflictException('taken');
     await work?.();
     await store.release(key, owner);
   };
@@ -106,5 +110,27 @@ describe('The keys of a contender', () => {
 
   it('never repeat with lockNewKeys', async () => {
     expect(new Set(await lockedKeys(lockNewKeys)).size).toBe(3);
+  });
+});
+
+describe('lockHeldKey', () => {
+  it('counts a refusal, but not a grant', async () => {
+    const open = opener(exclusiveLock(false));
+    const [holder, askForKey] = [await open(), lockHeldKey(await open())];
+    await expect(whileHeld(holder, () => askForKey(0))).resolves.toBeUndefined();
+    await expect(askForKey(1)).rejects.toThrow('client 2 got a key that another client holds');
+  });
+
+  it('does not count another error as a refusal', async () => {
+    const client = await opener(() => Promise.reject(new Error('no connection')))();
+    await expect(lockHeldKey(client)(0)).rejects.toThrow('no connection');
+  });
+});
+
+describe('repeatWork', () => {
+  it('rejects if a contender runs completed work again', async () => {
+    const repeat = repeatWork(await opener(exclusiveLock(false))());
+    await repeat(0);
+    await expect(repeat(1)).rejects.toThrow('client 1 ran completed work again');
   });
 });
