@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { join } from 'node:path';
+import { join, posix } from 'node:path';
 import { packedTarball } from './application.js';
 import { root, runCommand } from './run-command.js';
 
@@ -17,6 +17,18 @@ const REQUIRED_FILES = [
   'dist/esm/cli/main.js',
 ];
 
+/** Returns an ES module of the tarball with all that it imports statically from there. */
+async function findLoadedFiles(entryPoint: string): Promise<string[]> {
+  const files = new Set([`package/dist/esm/${entryPoint}`]);
+  for (const file of files) {
+    const code = await runCommand('tar', ['-xzOf', packedTarball(), file], root);
+    for (const [, path] of code.matchAll(/^(?:import|export) (?:.* from )?'(\..+)';$/gm)) {
+      files.add(posix.join(posix.dirname(file), path!));
+    }
+  }
+  return [...files];
+}
+
 describe('the tarball', () => {
   const runTool = (path: string, ...args: string[]): Promise<string> =>
     runCommand(process.execPath, [join(root, 'node_modules', path), ...args], root);
@@ -33,6 +45,17 @@ describe('the tarball', () => {
     const code = await runCommand('tar', ['-xzOf', packedTarball(), ...modules], root);
     expect(code).toContain('class LockManager');
     expect(code.match(/\P{ASCII}/gu)).toBeNull();
+  });
+
+  it('loads few files with its main entry point, because each one delays the start', async () => {
+    const names = (await findLoadedFiles('index.js')).map((file) => posix.basename(file));
+    expect(names.sort()).toEqual(['common-runtime-check.js', 'core.js', 'index.js', 'nest.js']);
+  });
+
+  it('loads no part of Nest for the command line', async () => {
+    const code = await runCommand('tar', ['-xzOf', packedTarball(), ...(await findLoadedFiles('cli/main.js'))], root);
+    expect(code).toContain('class LockManager');
+    expect(code.match(/^import .*'(@nestjs\/.+|rxjs)';$/gm)).toBeNull();
   });
 
   it('has no problem that publint finds', () => runTool('publint/src/cli.js', 'run', packedTarball(), '--strict'));
