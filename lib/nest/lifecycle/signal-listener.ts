@@ -1,4 +1,3 @@
-import cluster from 'node:cluster';
 import { constants } from 'node:os';
 import { isMainThread } from 'node:worker_threads';
 import { realTime, systemRuntime } from '../../common/runtime.js';
@@ -9,6 +8,8 @@ const SIGNALS = ['SIGTERM', 'SIGINT'] as const;
 const ECHO_MS = 50;
 /** The kernel drops each signal for this process that it doesn't listen for. */
 const isInitProcess = process.pid === 1;
+/** `node:cluster` is slow to load, and only a process with a channel to its parent can be a worker. */
+const isClusterWorker = process.send !== undefined && process.getBuiltinModule('node:cluster').isWorker;
 
 export interface LockedWork {
   readonly hasTasks: boolean;
@@ -52,7 +53,7 @@ class SignalListener {
       if (!process.listeners(signal).includes(this.#onSignal)) process.prependListener(signal, this.#onSignal);
     }
     // Node ends a worker of `node:cluster` together with its primary, also without a signal.
-    if (cluster.isWorker) this.#watchExit();
+    if (isClusterWorker) this.#watchExit();
   }
 
   /** Counts the listeners that the process would have without this package. */
@@ -79,7 +80,7 @@ class SignalListener {
   }
 
   readonly #onExit = (): void => {
-    const hasLostPrimary = cluster.isWorker && !process.connected;
+    const hasLostPrimary = isClusterWorker && !process.connected;
     if (!this.#hasGotSignal && !hasLostPrimary) return;
     for (const application of this.#applications.all) application.processExits(hasLostPrimary);
   };
