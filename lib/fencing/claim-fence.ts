@@ -41,5 +41,5 @@ export async function claimFence(
   const library = findLibrary(db);
   const noting = noteClaim(claim, library.unwrap?.(db) ?? db);
   if (noting) await noting;
-  return library.claim(db, claim);
+  await library.claim(db, claim);
 }

@@ -1,7 +1,9 @@
 import { LockOptionsError, StaleTokenError } from '../common/errors.js';
 import { withLowerCaseIds } from '../common/lock-key.js';
-import { formerKeysOf } from '../locks/holding/reentrancy.js';
+import { HeldLock } from '../locks/holding/held-lock.js';
+import { formerKeysOf, ReentrantLock } from '../locks/holding/reentrancy.js';
 import { Lock } from '../locks/lock.js';
+import { findScope } from '../locks/units/lock-scope.js';
 
 /** Identifies a guarded write: the resource that it changes, and the fencing token of its lock. */
 export interface Fence {
@@ -49,6 +51,8 @@ export interface Claim {
   readonly schema: string | undefined;
   /** Undefined if the caller has given only a token. */
   readonly lock: Lock | undefined;
+  /** The lock behind that handle or token. Undefined for a bare token outside of the work of its lock. */
+  readonly heldLock: HeldLock | undefined;
 }
 
 export function toClaim(fence: FencingLock | ResourceAndToken | undefined, options?: FenceOptions): Claim {
@@ -58,7 +62,15 @@ export function toClaim(fence: FencingLock | ResourceAndToken | undefined, optio
   );
   const given = toResources(isLock(fence) ? fence.keys : fence!.resource);
   const resources = [...new Set([...given.map(withLowerCaseIds).sort(), ...(formerKeysOf(fence) ?? given)])];
-  return { resources, token, schema: options?.schema, lock: fence instanceof Lock ? fence : undefined };
+  const lock = fence instanceof Lock ? fence : undefined;
+  return { resources, token, schema: options?.schema, lock, heldLock: heldLockOf(lock, token) };
+}
+
+/** A bare token, as `@FencingToken()` injects it, has a known lock only in the async context of that lock. */
+function heldLockOf(lock: Lock | undefined, token: number): HeldLock | undefined {
+  if (lock instanceof ReentrantLock) return lock.outer.unwrap();
+  if (lock instanceof HeldLock) return lock.unwrap();
+  return findScope((scope) => scope.lock.token === token)?.lock;
 }
 
 const UNIT_TEST_ADVICE =

@@ -1,14 +1,13 @@
 import { LockOptionsError } from '../common/errors.js';
 import { checkChoice } from '../common/options.js';
 import { findScopeOfRun } from '../locks/units/lock-scope.js';
+import { currentUnits } from '../locks/units/unit.js';
 import { toClaim, type FenceOptions, type FencingLock, type ResourceAndToken } from './fence.js';
 import type { MysqlConnection, MysqlPool } from './libraries/mysql2.js';
 import type { PooledClient, SqlPool } from './libraries/pg.js';
 import type { SqliteDatabase } from './sql-session.js';
 import type { Request } from './transactions/guarded-transaction.js';
-import { idleLimitOf } from './transactions/keep-alive.js';
-import { heldLockOf, rememberLocks } from './transactions/nesting.js';
-import { runGuarded } from './transactions/run-guarded.js';
+import { joinOrRun } from './transactions/nesting.js';
 
 /** Options of `fencedTransaction`. All but `schema` and `join` go to the database library, for this transaction. */
 export interface FencedTransactionOptions extends FenceOptions {
@@ -130,12 +129,11 @@ export async function fencedTransaction(
     callback,
     join: checkChoice('join', join, [true, false]) ?? true,
     libraryOptions,
-    idleLimit: idleLimitOf(claim, heldLockOf(claim)),
-    isInWorkOf: rememberLocks(),
+    units: currentUnits(),
   };
   const endStep = findScopeOfRun()?.lock.innerWork!.beginStep();
   try {
-    return await runGuarded(db, request);
+    return await joinOrRun(db, request);
   } finally {
     endStep?.();
   }

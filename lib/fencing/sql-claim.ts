@@ -1,36 +1,24 @@
 import { LockError, LockOptionsError } from '../common/errors.js';
 import { hasCode, hasMessage } from './database-errors.js';
 import { TABLE, type Claim } from './fence.js';
-import { DIALECTS, evaluate, tableIn, type IdleTimeout } from './sql-dialects.js';
+import { DIALECTS, evaluate, tableIn } from './sql-dialects.js';
 import { requireTransaction, type SqlDialect, type SqlSession } from './sql-session.js';
+import { probeBySavepoint } from './transactions/server-status.js';
 
 /** The codes of PostgreSQL and MySQL. SQLite has only a message. */
 const UNDEFINED_TABLE = ['42P01', 'ER_NO_SUCH_TABLE', '1146'];
-/** PostgreSQL has no transaction for a savepoint, or MySQL has not kept the savepoint. */
-const NO_TRANSACTION = ['25P01', '1305'];
-export const SAVEPOINT_PROBE: readonly string[] = ['SAVEPOINT fence_probe', 'RELEASE SAVEPOINT fence_probe'];
 
-/** @param idleTimeout only for PostgreSQL */
-export async function claimInSql(session: SqlSession, claim: Claim, idleTimeout?: IdleTimeout): Promise<void> {
-  if (session.mayLackTransaction) requireTransaction(await isInTransaction(session), 'fencedTransaction()');
+/** Returns true if it has set `idleMs` as the timeout of the transaction, which only PostgreSQL can do. */
+export async function claimInSql(session: SqlSession, claim: Claim, idleMs?: number): Promise<boolean | void> {
+  if (session.mayLackTransaction) requireTransaction(await probeBySavepoint(session).isOpen(), 'fencedTransaction()');
   const schema = claim.schema ?? (await findSchema(session));
   const table = tableIn(schema, session.dialect);
   try {
-    await DIALECTS[session.dialect].claim(session, table, claim, idleTimeout);
+    return await DIALECTS[session.dialect].claim(session, table, claim, idleMs);
   } catch (error) {
     const isMissing = hasCode(error, ...UNDEFINED_TABLE) || hasMessage(error, 'no such table: ');
     if (error instanceof LockError || !isMissing) throw error;
     throw Object.assign(missingTable(session.dialect, schema), { cause: error });
-  }
-}
-
-export async function isInTransaction(session: SqlSession): Promise<boolean> {
-  try {
-    for (const statement of SAVEPOINT_PROBE) await session.run(statement, [], false);
-    return true;
-  } catch (error) {
-    if (hasCode(error, ...NO_TRANSACTION)) return false;
-    throw error;
   }
 }
 

@@ -2,41 +2,40 @@ import { LockOptionsError } from '../common/errors.js';
 import { isClaimed, MOCK_ADVICE, TABLE, type Claim } from './fence.js';
 import type { SqlDialect, SqlSession } from './sql-session.js';
 
-/** The timeout for an idle transaction that a claim sets, unless the session has a shorter one. It ends with the transaction. */
-export interface IdleTimeout {
-  readonly ms: number;
-  onSet(): void;
-}
-
 const IDLE_SETTING = "'idle_in_transaction_session_timeout'";
 
 interface Dialect {
   /** The character around an identifier. */
   readonly quote: string;
   createTable(table: string): string;
-  /** Locks the rows of the resources until the end of the transaction. */
-  claim(session: SqlSession, table: string, claim: Claim, idleTimeout?: IdleTimeout): Promise<void>;
+  /**
+   * Locks the rows of the resources until the end of the transaction. Returns true if it has set the timeout.
+   * @param idleMs a timeout for this transaction while it is idle, unless the session has a shorter one
+   */
+  claim(session: SqlSession, table: string, claim: Claim, idleMs?: number): Promise<boolean | void>;
 }
 
 const postgres: Dialect = {
   quote: '"',
   createTable: (table) => `CREATE TABLE IF NOT EXISTS ${table} (resource text PRIMARY KEY, token bigint NOT NULL);`,
-  async claim(session, table, { resources, token }, idleTimeout) {
+  async claim(session, table, { resources, token }, idleMs) {
     // As a part of the claim, this costs no round trip, and leaves no moment with a claim but no timeout.
-    const timeoutColumn = idleTimeout
-      ? `, CASE WHEN CAST(current_setting(${IDLE_SETTING}) AS interval) NOT BETWEEN '1ms' AND '${idleTimeout.ms}ms'
-THEN set_config(${IDLE_SETTING}, '${idleTimeout.ms}', true) END AS timeout`
+    const timeoutColumn = idleMs
+      ? `, CASE WHEN CAST(current_setting(${IDLE_SETTING}) AS interval) NOT BETWEEN '1ms' AND '${idleMs}ms'
+THEN set_config(${IDLE_SETTING}, '${idleMs}', true) END AS timeout`
       : '';
     // Adapters of applications expect each parameter once and in order. The statement starts with `INSERT`, because
     // TypeORM returns the rows of other statements in another format.
     const upsert = `INSERT INTO ${table} AS latest (resource, token) VALUES (?, ?)
 ON CONFLICT (resource) DO UPDATE SET token = GREATEST(latest.token, excluded.token)
 RETURNING token${timeoutColumn}`;
+    let hasSetTimeout = false;
     for (const name of resources) {
       const rows = await read(session, upsert, [name, token]);
       checkClaim(rows, table, name, token);
-      if (column(rows[0], 'timeout')) idleTimeout?.onSet();
+      if (column(rows[0], 'timeout')) hasSetTimeout = true;
     }
+    return hasSetTimeout;
   },
 };
 

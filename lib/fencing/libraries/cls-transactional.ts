@@ -1,9 +1,9 @@
 import { hasMethods } from '../../common/has-methods.js';
 import { isObject } from '../../common/passive-reading.js';
-import { hookOnce, intercept, type Interceptor } from '../transactions/interceptors.js';
+import { hookOnce, intercept, replacingTransaction, type Interceptor } from '../transactions/interceptors.js';
 import { textOf } from '../transactions/statement-kinds.js';
 import { TransactionWatch } from '../transactions/transaction-watch.js';
-import { readProvided, readStatements, watchPromise } from '../transactions/watching.js';
+import { readProvided, watchPromise } from '../transactions/watching.js';
 import { callUnseen, type Source } from './library.js';
 import { sessionOfClient } from './pg.js';
 
@@ -38,20 +38,15 @@ const begin: Interceptor = (call, [options, work, setTx, outerTx]) => {
 const END_OF_OWN_SAVEPOINT = /^(?:rollback to|release) savepoint sp_/i;
 
 /** Each task and savepoint of pg-promise has an object of its own, whose methods all call `query`. */
-function readPgPromise(task: object, watch: TransactionWatch): void {
-  const nest: Interceptor = (call, args) => {
-    const run = function (this: unknown, inner: object): unknown {
-      readPgPromise(inner, watch);
-      return args.at(-1).call(this, inner);
-    };
-    return call([...args.slice(0, -1), run]);
-  };
+function readPgPromise(task: object, watch: TransactionWatch): object {
+  const nest = replacingTransaction((inner) => readPgPromise(inner, watch));
   const undo = watch.savepointBegun();
-  const read = readStatements(watch);
+  const read = watch.readStatements();
   const query: Interceptor = (call, args) => {
     if (!END_OF_OWN_SAVEPOINT.test(textOf(args[0]))) return read(call, args);
     if (/^rollback/i.test(args[0])) undo();
     return call(args);
   };
   intercept(task, { query, tx: nest, task: nest });
+  return task;
 }

@@ -1,26 +1,33 @@
 import { hasMethods } from '../../common/has-methods.js';
 import { LockOptionsError } from '../../common/errors.js';
 import { dialectOfSyntax, forDriver, requireTransaction, type SqlSession } from '../sql-session.js';
-import type { Database, Guard, LibraryOptions } from '../transactions/database.js';
-import { hookOnce, intercept, type Interceptor } from '../transactions/interceptors.js';
+import {
+  before,
+  createHandle,
+  forMethods,
+  hookOnce,
+  intercept,
+  type Interceptor,
+} from '../transactions/interceptors.js';
 import { PatchCheck } from '../transactions/patch-check.js';
-import { SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
-import { ifAny, sqlClaim, type Library } from './library.js';
-import { ignoreConnectionErrors, isPgClient, stateOfPg, watchPg } from './pg.js';
+import { ifAny, sqlLibrary, type Library } from './library.js';
+import { ignoreConnectionErrors, isPgClient, readPgClient } from './pg.js';
 import { openSqlite } from './sqlite.js';
 import { TransactionWatch, type ObservedTransaction } from '../transactions/transaction-watch.js';
 import { isolationLevels, readProvided, UNSEEN, watchPromise } from '../transactions/watching.js';
 import { watchMysql } from './mysql2.js';
 
-export const drizzle: Library = {
+const patched = { packageName: 'drizzle-orm', isReal: (db: unknown) => hasMethods(db, 'selectDistinct', '$with') };
+
+export const drizzle: Library = sqlLibrary({
   recognizes: (db) => hasMethods(db?.dialect, 'sqlToQuery'),
-  claim: sqlClaim(sessionOf),
-  open(db): Database {
+  sessionOf,
+  open(db) {
     const client = db.$client;
     // A synchronous transaction would commit at the first `await`.
     if (db.resultKind === 'sync' && client) {
-      checkPatches(db).require(db.session?.client !== undefined);
+      new PatchCheck(patched.packageName, patched.isReal(db)).require(db.session?.client && hasSessionInBuilders(db));
       return openSqlite(client, db, (handle) =>
         db.session ? derive(withSession(db, derive(db.session, { client: handle })), { $client: handle }) : db,
       );
@@ -33,7 +40,8 @@ export const drizzle: Library = {
       pool,
       exclusive: isSingleConnection ? (pool ?? db) : undefined,
       isInTransaction: () => hasMethods(db, 'rollback'),
-      transaction: (run, options) => transaction(db, run, options),
+      transaction: (run, options) => db.transaction((tx: object) => run(tx, route), ifAny(options)),
+      patched,
     };
   },
   sources: [
@@ -44,13 +52,11 @@ export const drizzle: Library = {
       attach: (db) => db.resultKind === 'sync' || hookTransactions(db.session),
     },
   ],
-};
+});
 
-function checkPatches(db: any): PatchCheck {
-  const patches = new PatchCheck('drizzle-orm', hasMethods(db, 'selectDistinct', '$with'));
+function hasSessionInBuilders(db: any): boolean {
   const [relationalBuilder] = Object.values<object>(db.query ?? {});
-  patches.require(relationalBuilder === undefined || 'session' in relationalBuilder);
-  return patches;
+  return relationalBuilder === undefined || 'session' in relationalBuilder;
 }
 
 function sessionOf(tx: any): SqlSession {
@@ -68,21 +74,13 @@ function sessionOf(tx: any): SqlSession {
   return { dialect, run };
 }
 
-async function transaction(db: any, run: (guard: Guard) => Promise<void>, options: LibraryOptions): Promise<void> {
-  let removeListener: (() => void) | undefined;
-  try {
-    await db.transaction((tx: any) => {
-      const connection = isPgClient(tx.session?.client) ? tx.session.client : undefined;
-      if (connection) removeListener = ignoreConnectionErrors(connection);
-      const patches = checkPatches(tx);
-      const connect = (gate: StatementGate): object => (tx.session ? handleOf(tx, gate) : tx);
-      return run(
-        new SqlGuard({ session: sessionOf(tx), handle: db, connection, patches, sessionOfWork: sessionOf, connect }),
-      );
-    }, ifAny(options));
-  } finally {
-    removeListener?.();
+function route(tx: any, gate: StatementGate, atEnd: (cleanUp: () => void) => void): object {
+  gate.patches.require(hasSessionInBuilders(tx));
+  if (isPgClient(tx.session?.client)) {
+    gate.watch(tx.session.client);
+    atEnd(ignoreConnectionErrors(tx.session.client));
   }
+  return tx.session ? handleOf(tx, gate) : tx;
 }
 
 /** Each driver has its own client, but the session prepares all statements. Drizzle commits through the original. */
@@ -90,32 +88,18 @@ function handleOf(tx: any, gate: StatementGate): object {
   const session = derive(tx.session, {});
   intercept(session, { prepareQuery: (call, args) => handleOfQuery(call(args), args[0], gate) });
   const handle = withSession(tx, session);
-  intercept(handle, {
-    transaction(call, [work, ...rest]) {
-      // Some drivers keep the session in a nested transaction, and others create one.
-      const runNested = (nested: any): unknown => work(nested.session === session ? nested : handleOf(nested, gate));
-      return gate.runSavepoint(() => call([runNested, ...rest]));
-    },
-  });
+  // Some drivers keep the session in a nested transaction, and others create one.
+  const transaction = gate.savepoint((nested) => (nested.session === session ? nested : handleOf(nested, gate)));
+  intercept(handle, { transaction });
   return handle;
 }
 
 function handleOfQuery(prepared: any, statement: unknown, gate: StatementGate): object {
   // The methods call each other. They do that on the original, so each statement passes the gate once.
-  const send =
-    (name: string): Interceptor =>
-    (_call, args) =>
-      gate.send(statement, () => prepared[name](...args));
-  const handle = derive(prepared, {});
-  for (const name of ['execute', 'run', 'all', 'get', 'values']) intercept(handle, { [name]: send(name) });
-  intercept(handle, {
-    // Its argument has the values of the placeholders, which can look like a statement.
-    iterator(call, args) {
-      gate.check(statement);
-      return call(args);
-    },
-  });
-  return handle;
+  const send: Interceptor = (call, args) => gate.send(statement, () => call(args));
+  // Its argument has the values of the placeholders, which can look like a statement.
+  const iterator = before(() => gate.check(statement));
+  return createHandle(prepared, { ...forMethods(['execute', 'run', 'all', 'get', 'values'], send), iterator });
 }
 
 /** Returns a copy of a database or a transaction that sends all statements to `session`, also its relational queries. */
@@ -134,19 +118,17 @@ function derive(original: object, properties: object): any {
 function readTransaction(tx: any): ObservedTransaction | undefined {
   // A synchronous transaction has committed before locked work begins.
   if (!tx.session || tx.resultKind === 'sync') return undefined;
-  const { client } = tx.session;
-  const provided = readProvided(tx);
-  const watch = watchOfDriver(tx);
-  if (!watch) return provided ?? UNSEEN;
-  return { state: provided?.state ?? (client.getTransactionStatus ? () => stateOfPg(client) : UNSEEN.state), watch };
+  const [provided, ofDriver] = [readProvided(tx), readDriver(tx)];
+  if (!ofDriver?.watch) return provided ?? UNSEEN;
+  // Only a provider tells this transaction from a later one on the same connection.
+  return { isOpen: (provided ?? ofDriver).isOpen, watch: ofDriver.watch };
 }
 
-function watchOfDriver(tx: any): (() => TransactionWatch) | undefined {
+function readDriver(tx: any): ObservedTransaction | undefined {
   const { client } = tx.session;
-  if (isPgClient(client) && client.connection) return () => watchPg(client);
-  return hasMethods(client, 'beginTransaction', 'query')
-    ? () => watchMysql(client, isolationLevels.get(tx))
-    : undefined;
+  if (isPgClient(client)) return readPgClient(client);
+  if (!hasMethods(client, 'beginTransaction', 'query')) return undefined;
+  return { ...UNSEEN, watch: () => watchMysql(client, isolationLevels.get(tx)) };
 }
 
 /**
@@ -161,7 +143,7 @@ function hookTransactions(target: object, outerTx?: object): void {
         const watch = register(tx);
         isolationLevels.set(tx, level);
         hookTransactions(tx, tx);
-        if (!watchOfDriver(tx) && tx.session !== (outerTx as any)?.session) readQueries(tx.session, watch);
+        if (!readDriver(tx)?.watch && tx.session !== (outerTx as any)?.session) readQueries(tx.session, watch);
         return check(work(tx));
       };
       return call([runWork, ...rest]);
@@ -173,9 +155,6 @@ function hookTransactions(target: object, outerTx?: object): void {
 
 function readQueries(session: object, watch: TransactionWatch): void {
   watch.statementsAreShown();
-  const prepareQuery: Interceptor = (call, args) => {
-    if (watch.noteStatement(args[0].sql) === 'rollback') watch.rolledBackTo(undefined);
-    return call(args);
-  };
+  const prepareQuery = before(({ sql }) => watch.noteStatement(sql) === 'rollback' && watch.rolledBackTo(undefined));
   watch.onEnd(intercept(session, { prepareQuery }));
 }

@@ -1,32 +1,29 @@
 import { hasMethods } from '../../common/has-methods.js';
 import { dialectOf, requireTransaction, type SqlSession } from '../sql-session.js';
-import type { Guard } from '../transactions/database.js';
-import { hookOnce, intercept, type Interceptor } from '../transactions/interceptors.js';
-import { PatchCheck } from '../transactions/patch-check.js';
-import { SqlGuard } from '../transactions/sql-guard.js';
-import type { StatementGate } from '../transactions/statement-gate.js';
-import { ifAny, sqlClaim, type Library } from './library.js';
-import { TransactionWatch, type ObservedTransaction } from '../transactions/transaction-watch.js';
 import {
   after,
-  asOwner,
   before,
-  checkAndCommit,
-  endsWith,
-  isolationLevels,
-  noteCommit,
-  watchOnce,
-} from '../transactions/watching.js';
+  hookOnce,
+  intercept,
+  replacingTransaction,
+  type Interceptor,
+} from '../transactions/interceptors.js';
+import type { StatementGate } from '../transactions/statement-gate.js';
+import { ifAny, sqlLibrary, type Library } from './library.js';
+import { TransactionWatch, type ObservedTransaction } from '../transactions/transaction-watch.js';
+import { asOwner, isolationLevels, noteCommit, watchOnce } from '../transactions/watching.js';
 import { readMessagesOfPg } from './pg.js';
 
-export const knex: Library = {
+export const knex: Library = sqlLibrary({
   recognizes: (db) => hasMethods(db, 'raw', 'queryBuilder'),
-  claim: sqlClaim(sessionOf),
+  sessionOf,
   open: (db) => ({
     handle: db,
     exclusive: db.client?.dialect === 'sqlite3' ? db.client : undefined,
     isInTransaction: () => db.isTransaction,
-    transaction: (run, options) => db.transaction((trx: unknown) => run(createGuard(db, trx)), ifAny(options)),
+    transaction: (run, options) => db.transaction((trx: object) => run(trx, routeKnex), ifAny(options)),
+    patched: { packageName: 'knex', isReal: (trx) => hasMethods(trx, 'withUserParams') },
+    isEndedByWork: (trx) => trx.isCompleted(),
   }),
   sources: [
     { methods: ['queryBuilder', 'isCompleted'], read: readTransaction },
@@ -35,27 +32,16 @@ export const knex: Library = {
       attach: ({ client }) => hookOnce(client, { transaction: begin }),
     },
   ],
-};
+});
 
 function sessionOf(trx: any): SqlSession {
   requireTransaction(trx.isTransaction, 'knex.transaction()');
   return { dialect: dialectOf(trx.client?.dialect), run: (sql, params) => trx.raw(sql, params) };
 }
 
-function createGuard(db: object, trx: any): Guard {
-  const patches = new PatchCheck('knex', hasMethods(trx, 'withUserParams'));
-  return new SqlGuard({
-    session: sessionOf(trx),
-    handle: db,
-    patches,
-    connect: (gate) => routeKnex(trx, gate, patches),
-    isEndedByWork: () => trx.isCompleted(),
-  });
-}
-
 /** Routes the statements of a transaction and of its nested transactions through the gate, and returns it. */
-export function routeKnex(trx: any, gate: StatementGate, patches: PatchCheck): object {
-  patches.requireMethods(trx.client, ['transaction']);
+export function routeKnex(trx: any, gate: StatementGate): object {
+  gate.patches.requireMethods(trx.client, ['transaction']);
   const query = gate.shared((call, args) => {
     const [connection, statement] = args;
     gate.watch(connection);
@@ -63,11 +49,7 @@ export function routeKnex(trx: any, gate: StatementGate, patches: PatchCheck): o
     // connection with its open transaction. After them, it refuses further queries itself.
     return typeof statement === 'string' ? call(args) : gate.send(statement, () => call(args));
   });
-  intercept(trx.client, {
-    query,
-    transaction: (call, [work, ...rest]) =>
-      call([(nested: unknown) => work(routeKnex(nested, gate, patches)), ...rest]),
-  });
+  intercept(trx.client, { query, transaction: replacingTransaction((nested) => routeKnex(nested, gate)) });
   return trx;
 }
 
@@ -89,14 +71,14 @@ function readTransaction(trx: any): ObservedTransaction {
     for (let each = trx; each; each = each.parentTransaction) hookStreams(each);
     return watchOnce(outermost, watchTransaction);
   };
-  return { state: () => (outermost.isCompleted() ? 'ended' : 'open'), watch };
+  return { isOpen: () => !outermost.isCompleted(), watch };
 }
 
 /** Knex drops an error from before the start of a stream, such as a refusal, so that its reader would wait forever. */
 function hookStreams(trx: any): object {
   hookOnce(trx.client, {
     stream: (call, args) => after(call(args), (hasSucceeded, error) => hasSucceeded || args[2].destroy(error)),
-    transaction: (call, [work, ...rest]) => call([(nested: object) => work(hookStreams(nested)), ...rest]),
+    transaction: replacingTransaction(hookStreams),
   });
   return trx;
 }
@@ -111,13 +93,13 @@ function watchTransaction(trx: any): TransactionWatch {
   );
   trx.client.on('query-error', (error: unknown) => void watch.noteError(error));
   // Knex takes no more statements after this call.
-  intercept(trx, { commit: (call, args) => checkAndCommit(watch, () => call(args)) });
+  intercept(trx, { commit: (call, args) => watch.checkAndCommit(() => call(args)) });
   intercept(trx.client, {
     query(call, args) {
       const [connection, statement] = args;
       readMessagesOfPg(watch, connection);
       // Only the own statements of Knex are plain text.
-      return typeof statement === 'string' ? endsWith(watch, /^COMMIT/i.test(statement))(call, args) : call(args);
+      return typeof statement === 'string' ? watch.ending(/^COMMIT/i.test(statement))(call, args) : call(args);
     },
   });
   // SQL Server and Oracle end a transaction without a statement. The promise resolves also after some rollbacks.

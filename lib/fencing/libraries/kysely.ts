@@ -1,30 +1,18 @@
 import { hasMethods } from '../../common/has-methods.js';
 import { dialectOfSyntax, forDriver, requireTransaction, type SqlSession } from '../sql-session.js';
-import type { Guard } from '../transactions/database.js';
 import { forMethods, hookOnce, intercept, type Interceptor } from '../transactions/interceptors.js';
-import { PatchCheck } from '../transactions/patch-check.js';
-import { SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
-import { allowOnly, sqlClaim, type Library } from './library.js';
+import { allowOnly, sqlLibrary, type Library } from './library.js';
 import { CONNECTION_WAIT_MS, TransactionWatch, type ObservedTransaction } from '../transactions/transaction-watch.js';
-import {
-  asOwner,
-  before,
-  endsWith,
-  interceptUntilEnd,
-  isolationLevels,
-  noteCommit,
-  readStatements,
-  watchOnce,
-} from '../transactions/watching.js';
+import { asOwner, interceptUntilEnd, isolationLevels, noteCommit, watchOnce } from '../transactions/watching.js';
 import { waitAtMost } from '../../common/promises.js';
 import { systemRuntime } from '../../common/runtime.js';
 
 const COPYING_METHODS = ['withPlugin', 'withPlugins', 'withPluginAtFront', 'withoutPlugins'];
 
-export const kysely: Library = {
+export const kysely: Library = sqlLibrary({
   recognizes: (db) => hasMethods(db, 'executeQuery', 'selectFrom'),
-  claim: sqlClaim(sessionOf),
+  sessionOf,
   open: (db) => ({
     handle: db,
     exclusive: dialectOfKysely(db) === 'sqlite' ? db : undefined,
@@ -33,11 +21,14 @@ export const kysely: Library = {
       const { isolationLevel } = allowOnly(options, 'isolationLevel');
       const builder =
         isolationLevel === undefined ? db.transaction() : db.transaction().setIsolationLevel(isolationLevel);
-      return builder.execute((trx: unknown) => run(createGuard(db, trx)));
+      return builder.execute((trx: object) => run(trx, routeKysely));
     },
+    patched: { packageName: 'kysely', isReal: (trx) => hasMethods(trx, 'replaceInto') },
+    // Kysely doesn't listen for the `error` event of a client of pg, and keeps that client in a private field.
+    crashesOnDisconnect: () => true,
   }),
   sources: [{ methods: ['selectFrom', 'withoutPlugins'], read: readTransaction, attach }],
-};
+});
 
 function dialectOfKysely(db: any): SqlSession['dialect'] {
   return dialectOfSyntax(db.withoutPlugins().selectFrom('t').selectAll().where('c', '=', 1).compile().sql);
@@ -54,21 +45,8 @@ function sessionOf(trx: any): SqlSession {
   return { dialect, schema: table.table?.schema?.name, run };
 }
 
-function createGuard(db: object, trx: any): Guard {
-  const patches = new PatchCheck('kysely', hasMethods(trx, 'replaceInto'));
-  return new SqlGuard({
-    session: sessionOf(trx),
-    handle: db,
-    patches,
-    sessionOfWork: sessionOf,
-    // Kysely doesn't listen for the `error` event of a client of pg, and keeps that client in a private field.
-    crashesOnDisconnect: true,
-    connect: (gate) => routeKysely(trx, gate, patches),
-  });
-}
-
 /** Routes the statements of a transaction through the gate, also those of its copies with other plugins, and returns it. */
-export function routeKysely(trx: any, gate: StatementGate, patches: PatchCheck): object {
+export function routeKysely(trx: any, gate: StatementGate): object {
   const route = (each: object): object => {
     const copy: Interceptor = (call, args) => route(call(args));
     intercept(each, {
@@ -79,7 +57,7 @@ export function routeKysely(trx: any, gate: StatementGate, patches: PatchCheck):
     return each;
   };
   const executor = trx.getExecutor?.();
-  patches.requireMethods(executor, ['stream', ...COPYING_METHODS]);
+  gate.patches.requireMethods(executor, ['stream', ...COPYING_METHODS]);
   route(executor);
   return trx;
 }
@@ -114,8 +92,10 @@ const watches = new WeakMap<object, Promise<TransactionWatch>>();
 function readTransaction(trx: any): ObservedTransaction | undefined {
   if (!trx.isTransaction) return undefined;
   // Only a transaction of `startTransaction()` has these two.
-  const state = (): 'ended' | 'unknown' => (trx.isCommitted || trx.isRolledBack ? 'ended' : 'unknown');
-  return { state, watch: () => watches.getOrInsertComputed(trx, findWatch) };
+  return {
+    isOpen: () => !trx.isCommitted && !trx.isRolledBack,
+    watch: () => watches.getOrInsertComputed(trx, findWatch),
+  };
 }
 
 /**
@@ -145,11 +125,11 @@ async function findWatch(trx: any): Promise<TransactionWatch> {
 
 function watchConnection(connection: object, watch: TransactionWatch): TransactionWatch {
   return interceptUntilEnd(connection, watch, {
-    executeQuery: readStatements(watch),
-    streamQuery: before(() => watch.used()),
+    executeQuery: watch.readStatements(),
+    streamQuery: watch.use,
     // Some dialects end a transaction without a statement.
-    commitTransaction: endsWith(watch, true),
-    rollbackTransaction: (call, args) => (args[0] ? call(args) : endsWith(watch, false)(call, args)),
+    commitTransaction: watch.ending(true),
+    rollbackTransaction: (call, args) => (args[0] ? call(args) : watch.ending(false)(call, args)),
   });
 }
 

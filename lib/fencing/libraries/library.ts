@@ -1,8 +1,9 @@
 import { LockOptionsError } from '../../common/errors.js';
 import { MOCK_ADVICE, type Claim } from '../fence.js';
 import { claimInSql } from '../sql-claim.js';
-import type { SqlSession } from '../sql-session.js';
 import type { Database, LibraryOptions } from '../transactions/database.js';
+import { SqlGuard, type MarkedBy, type SqlGuardOptions } from '../transactions/sql-guard.js';
+import type { StatementGate } from '../transactions/statement-gate.js';
 import type { ObservedTransaction } from '../transactions/transaction-watch.js';
 
 /** One kind of object that leads to the transactions of the application. */
@@ -27,7 +28,7 @@ export interface Library {
   /** Whether the library has created this object. It looks at methods, because no library is a dependency. */
   recognizes(db: any): boolean;
   /** Claims in a transaction of the application, for `claimFence`. */
-  claim(tx: any, claim: Claim): Promise<void>;
+  claim(tx: any, claim: Claim): Promise<unknown>;
   /** Returns the object of that transaction, if `claimFence` gets another one. */
   unwrap?(tx: any): object;
   /** Prepares the main object of the library for `fencedTransaction`. */
@@ -36,12 +37,47 @@ export interface Library {
   readonly sources?: readonly Source[];
 }
 
-const ISOLATION_LEVEL = /^(?:READ (?:UN)?COMMITTED|REPEATABLE READ|SERIALIZABLE)$/i;
+/**
+ * Routes the statements of the work through the gate, and returns what the work gets.
+ * @param atEnd takes a function to call when the library has committed or rolled back
+ */
+export type Route = (tx: any, gate: StatementGate, atEnd: (cleanUp: () => void) => void) => object;
 
-/** Returns the `claim` of a library for SQL databases. */
-export function sqlClaim(sessionOf: (tx: any) => SqlSession): Library['claim'] {
-  return async (tx, claim) => claimInSql(sessionOf(tx), claim);
+/** Runs the work in a transaction that the library has begun. */
+export type RunGuarded = (tx: any, route: Route, markedBy?: MarkedBy) => Promise<void>;
+
+/** Has a `sessionOf` only if its guard needs another one than `claimFence`. */
+export interface SqlDatabase extends Omit<Database, 'transaction'>, Partial<SqlGuardOptions> {
+  transaction(run: RunGuarded, options: LibraryOptions): PromiseLike<unknown>;
 }
+
+interface SqlLibrary extends Omit<Library, 'claim' | 'open'>, Pick<SqlGuardOptions, 'sessionOf'> {
+  readonly open: (db: any) => SqlDatabase;
+}
+
+/** All libraries for SQL databases claim with the same statements, and have the same guard. */
+export function sqlLibrary({ sessionOf, open, ...library }: SqlLibrary): Library {
+  const claim: Library['claim'] = (tx, given) => claimInSql(sessionOf(tx), given);
+  return { ...library, claim, open: (db) => withGuard({ sessionOf, ...open(db) }) };
+}
+
+function withGuard(database: SqlDatabase & SqlGuardOptions): Database {
+  const handle = database.pool ?? database.handle;
+  const transaction: Database['transaction'] = async (run, options) => {
+    const cleanUps: (() => void)[] = [];
+    const atEnd = (cleanUp: () => void): void => void cleanUps.push(cleanUp);
+    const runGuarded: RunGuarded = (tx, route, markedBy) =>
+      run(new SqlGuard(tx, handle, database, (gate) => route(tx, gate, atEnd), markedBy));
+    try {
+      await database.transaction(runGuarded, options);
+    } finally {
+      for (const cleanUp of cleanUps) cleanUp();
+    }
+  };
+  return { ...database, transaction };
+}
+
+const ISOLATION_LEVEL = /^(?:READ (?:UN)?COMMITTED|REPEATABLE READ|SERIALIZABLE)$/i;
 
 /** Returns undefined for no options, because some libraries treat an empty object differently. */
 export function ifAny(options: LibraryOptions): LibraryOptions | undefined {
@@ -78,14 +114,6 @@ export function unsupportedDatabase(db: unknown, problem = ''): LockOptionsError
     'give a pool of pg or mysql2, a database of better-sqlite3, or the main object of TypeORM, Prisma, Knex, Drizzle, Kysely, Sequelize, MikroORM, postgres.js or Mongoose. ' +
     `With other libraries, call \`claimFence\` at the start of their transaction. ${MOCK_ADVICE}`;
   return new LockOptionsError('pool', db, problem + remedy);
-}
-
-/** The error of `claimFence` for an object that is no transaction of a known library. */
-export function unsupportedTransaction(db: unknown): LockOptionsError {
-  const remedy =
-    'give an object with `query(sql, params)`, or a transaction of Prisma, Knex, Drizzle, Kysely, Sequelize, MikroORM or postgres.js. ' +
-    `For MongoDB, give \`{ db, session }\` (see docs/database-libraries.md). ${MOCK_ADVICE}`;
-  return new LockOptionsError('db', db, remedy);
 }
 
 /**

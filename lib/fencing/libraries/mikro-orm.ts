@@ -1,21 +1,17 @@
 import { hasMethods } from '../../common/has-methods.js';
 import { LockOptionsError } from '../../common/errors.js';
-import type { Claim } from '../fence.js';
 import { dialectOf, requireTransaction, type SqlSession } from '../sql-session.js';
-import type { Database } from '../transactions/database.js';
 import { forMethods, hookOnce, intercept } from '../transactions/interceptors.js';
-import type { IdleLimit } from '../transactions/keep-alive.js';
-import { PatchCheck } from '../transactions/patch-check.js';
-import { SqlGuard } from '../transactions/sql-guard.js';
+import type { StatementGate } from '../transactions/statement-gate.js';
 import { routeKnex } from './knex.js';
 import { routeKysely } from './kysely.js';
-import { callUnseen, refuseOptions, sqlClaim, type Library } from './library.js';
+import { callUnseen, refuseOptions, sqlLibrary, type Library, type SqlDatabase } from './library.js';
 import type { ObservedTransaction, TransactionWatch } from '../transactions/transaction-watch.js';
 import { isolationLevels, noteCommit } from '../transactions/watching.js';
 
-export const mikroOrm: Library = {
+export const mikroOrm: Library = sqlLibrary({
   recognizes: (db) => hasMethods(db?.em ?? db, 'getPlatform', 'execute'),
-  claim: sqlClaim((db) => sessionOf(db.em ?? db)),
+  sessionOf: (db) => sessionOf(db.em ?? db),
   unwrap: (db) => db.em ?? db,
   open(db) {
     // The injected entity manager stands for that of the current request or transaction. Timers and event handlers that
@@ -24,7 +20,7 @@ export const mikroOrm: Library = {
     return openManager(isCompleted(em.getTransactionContext()) ? em.fork() : em);
   },
   sources: [{ methods: ['getUnitOfWork', 'getTransactionContext'], hasContext: true, read: readManager, attach }],
-};
+});
 
 /** Version 6 has transactions of Knex, and version 7 those of Kysely. */
 function isCompleted(trx: any): boolean {
@@ -48,22 +44,28 @@ function hasEntities(em: any): boolean {
   return em.getUnitOfWork(false).getIdentityMap().keys().length > 0;
 }
 
-function openManager(em: any): Database {
+function openManager(em: any): SqlDatabase {
   const hasEarlierEntities = hasEntities(em);
   return {
     handle: em,
     pool: em.config,
     exclusive: dialectOfManager(em) === 'sqlite' ? em.config : undefined,
     isInTransaction: () => em.isInTransaction(),
-    fork: () => openManager(em.fork()),
+    fork: () => em.fork(),
     async transaction(run, options) {
       refuseOptions(options, 'ctx', 'propagation');
       // With the option `clear`, the transaction doesn't see them.
       if (hasEarlierEntities && !options['clear']) throw outdatedEntities();
       // A parallel call can have left its entities here, while this one has waited for its turn or repeated its claim.
       const ownOptions = hasEntities(em) ? { ...options, clear: true } : { ...options };
-      await em.transactional((tx: unknown) => run(new MikroOrmGuard(tx)), ownOptions);
+      await em.transactional((tx: object) => run(tx, route), ownOptions);
     },
+    checkFurtherClaim,
+    flush,
+    // MikroORM also chooses the version of its Knex or Kysely.
+    patched: { packageName: '@mikro-orm/core', isReal: (tx) => hasMethods(tx, 'getComparator', 'upsertMany') },
+    // Early releases of version 7 don't add the listener that Kysely lacks.
+    crashesOnDisconnect: (tx) => usesKysely(tx) && !hasMethods(tx.getConnection(), 'handlePoolErrors'),
   };
 }
 
@@ -74,53 +76,30 @@ function outdatedEntities(): LockOptionsError {
   return new LockOptionsError('db', 'with loaded entities', remedy);
 }
 
-function entitiesOfOuterCall(): LockOptionsError {
+function checkFurtherClaim(em: any): void {
+  if (!hasEntities(em)) return;
   const remedy =
     'it claims a further key, but the transaction already has entities, whose rows an earlier holder of that key may have changed. Its work has not run. ' +
     'Give the outer lock all keys, and the inner one `reentrant: true`. Or call `await em.flush()` and `em.clear()` first, and load the entities again.';
-  return new LockOptionsError('nested call of', 'fencedTransaction', remedy);
+  throw new LockOptionsError('nested call of', 'fencedTransaction', remedy);
+}
+
+function usesKysely(em: any): boolean {
+  return hasMethods(em.getTransactionContext(), 'selectFrom');
+}
+
+function route(em: any, gate: StatementGate): object {
+  (usesKysely(em) ? routeKysely : routeKnex)(em.getTransactionContext(), gate);
+  // After these, the entity manager would send its statements to the pool.
+  intercept(em, forMethods(['commit', 'rollback'], gate.ending));
+  return em;
 }
 
 /** MikroORM writes its entities after the callback, which must happen under the claim. */
-class MikroOrmGuard extends SqlGuard {
-  /** The resources with their schemas. No other holder can write them until the transaction ends. */
-  readonly #claimed = new Set<string>();
-
-  /** @param em the entity manager of the transaction */
-  constructor(private readonly em: any) {
-    // MikroORM also chooses the version of its Knex or Kysely.
-    const patches = new PatchCheck('@mikro-orm/core', hasMethods(em, 'getComparator', 'upsertMany'));
-    const trx = em.getTransactionContext();
-    const usesKysely = hasMethods(trx, 'selectFrom');
-    super({
-      session: sessionOf(em),
-      handle: em.config,
-      patches,
-      // Early releases of version 7 don't add the listener that Kysely lacks.
-      crashesOnDisconnect: usesKysely && !hasMethods(em.getConnection(), 'handlePoolErrors'),
-      connect(gate) {
-        (usesKysely ? routeKysely : routeKnex)(trx, gate, patches);
-        // After these, the entity manager would send its statements to the pool.
-        intercept(em, forMethods(['commit', 'rollback'], gate.ending));
-        return em;
-      },
-    });
-  }
-
-  override async claim(claim: Claim, idleLimit?: IdleLimit): Promise<void> {
-    await super.claim(claim, idleLimit);
-    const earlierCount = this.#claimed.size;
-    for (const resource of claim.resources) this.#claimed.add(JSON.stringify([claim.schema, resource]));
-    const isFurtherClaim = earlierCount > 0 && this.#claimed.size > earlierCount;
-    // This comes after the claim, because parallel work can load entities while it waits.
-    if (isFurtherClaim && hasEntities(this.em)) throw entitiesOfOuterCall();
-  }
-
-  async flush(): Promise<void> {
-    await this.em.flush();
-    // MikroORM flushes when its callback has ended, which would run the hooks of a flush a second time.
-    const restore = intercept(this.em, { flush: async () => restore() });
-  }
+async function flush(em: any): Promise<void> {
+  await em.flush();
+  // MikroORM flushes when its callback has ended, which would run the hooks of a flush a second time.
+  const restore = intercept(em, { flush: async () => restore() });
 }
 
 function attach(em: any): void {

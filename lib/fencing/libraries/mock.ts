@@ -17,7 +17,6 @@ export function registerMock(db: object, tx: object, checkClaim: (claim: Claim) 
     claim,
     close: async () => undefined,
     verify: async () => undefined,
-    hasCaused: () => false,
   };
   const library: Library = {
     recognizes: (each) => each === db || each === tx,

@@ -8,7 +8,7 @@ import { createHandle, forMethods } from '../transactions/interceptors.js';
 import { ONLY_THE_GUARD_MAY_END } from '../transactions/statement-gate.js';
 import { callUnseen, ifAny, unsupportedDatabase, type Library } from './library.js';
 import { TransactionWatch, type ObservedTransaction } from '../transactions/transaction-watch.js';
-import { before, endsWith, interceptUntilEnd, watchOnce } from '../transactions/watching.js';
+import { interceptUntilEnd, watchOnce } from '../transactions/watching.js';
 
 /** A transaction of MongoDB. A session alone doesn't say which database has the tokens. */
 export interface MongoTransaction {
@@ -83,7 +83,7 @@ function explainStandalone(error: unknown): unknown {
 /** Guards one attempt of a transaction. Outside of a transaction, its session would save each write at once. */
 class MongoGuard implements Guard {
   readonly tx: object;
-  readonly driverConnection: unknown;
+  readonly source: object;
   #refusal: Error | undefined;
   #isClosed = false;
 
@@ -91,7 +91,7 @@ class MongoGuard implements Guard {
     private readonly connection: any,
     private readonly session: any,
   ) {
-    this.driverConnection = session;
+    this.source = session;
     const refuse = async (): Promise<never> => {
       throw (this.#refusal ??= new Error(`${ONLY_THE_GUARD_MAY_END}.`));
     };
@@ -127,16 +127,10 @@ class MongoGuard implements Guard {
       throw cause;
     }
   }
-
-  hasCaused(error: unknown): boolean {
-    return error !== undefined && error === this.#refusal;
-  }
 }
 
 function readSession(session: object): ObservedTransaction {
-  const watch = (): TransactionWatch => watchOnce(session, watchSession);
-  // The driver repeats a transaction in the same session.
-  return { state: () => (callUnseen(session, 'inTransaction') ? 'unknown' : 'ended'), watch };
+  return { isOpen: () => callUnseen(session, 'inTransaction'), watch: () => watchOnce(session, watchSession) };
 }
 
 /** Each transaction of MongoDB reads from a snapshot. */
@@ -145,8 +139,8 @@ function watchSession(session: object): TransactionWatch {
   watch.statementsAreShown();
   return interceptUntilEnd(session, watch, {
     // The driver asks this before each operation.
-    inTransaction: before(() => watch.used()),
-    commitTransaction: endsWith(watch, true),
-    abortTransaction: endsWith(watch, false),
+    inTransaction: watch.use,
+    commitTransaction: watch.ending(true),
+    abortTransaction: watch.ending(false),
   });
 }

@@ -1,14 +1,12 @@
 import { hasMethods } from '../../common/has-methods.js';
-import { claimInSql } from '../sql-claim.js';
 import { requireTransaction, type SqlSession } from '../sql-session.js';
-import type { Database, Guard, LibraryOptions } from '../transactions/database.js';
-import { createHandle, forMethods } from '../transactions/interceptors.js';
+import type { LibraryOptions } from '../transactions/database.js';
+import { before, createHandle, forMethods } from '../transactions/interceptors.js';
 import { statusOfResult } from '../transactions/server-status.js';
-import { SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
-import { isolationClause, unsupportedDatabase, type Library } from './library.js';
+import { isolationClause, sqlLibrary, unsupportedDatabase, type Library, type RunGuarded } from './library.js';
 import { TransactionWatch } from '../transactions/transaction-watch.js';
-import { before, interceptUntilEnd, readStatements, watchOnce } from '../transactions/watching.js';
+import { interceptUntilEnd, watchOnce } from '../transactions/watching.js';
 
 /** A connection from a pool of `mysql2/promise`. */
 export interface MysqlConnection {
@@ -22,20 +20,18 @@ export interface MysqlPool<Connection extends MysqlConnection = MysqlConnection>
   getConnection(): Promise<Connection>;
 }
 
-export const mysql2: Library = {
+export const mysql2: Library = sqlLibrary({
   recognizes: (db) => hasMethods(db, 'escapeId'),
-  async claim(connection, claim) {
-    requireTransaction(!hasMethods(connection, 'getConnection'), 'fencedTransaction()');
-    await claimInSql(sessionOfGivenConnection(withPromises(connection)), claim);
-  },
-  open(pool): Database {
+  sessionOf: sessionOfGivenConnection,
+  open(pool) {
     if (!hasMethods(pool, 'getConnection')) throw unsupportedDatabase(pool);
     return {
       handle: pool.pool ?? pool,
       transaction: (run, options) => transaction(withPromises(pool), run, options),
+      sessionOf,
     };
   },
-};
+});
 
 function withPromises(db: any): any {
   return hasMethods(db, 'promise') ? db.promise() : db;
@@ -46,18 +42,19 @@ function sessionOf(connection: MysqlConnection): SqlSession {
 }
 
 /** The answer to the first write of a claim shows whether a transaction is open. That write raises no token. */
-function sessionOfGivenConnection(connection: MysqlConnection): SqlSession {
+function sessionOfGivenConnection(connection: object): SqlSession {
+  requireTransaction(!hasMethods(connection, 'getConnection'), 'fencedTransaction()');
   return {
     dialect: 'mysql',
     async run(sql, params) {
-      const result: unknown = await connection.query(sql, params);
+      const result: unknown = await withPromises(connection).query(sql, params);
       requireTransaction(statusOfResult(result) ?? true, 'connection.beginTransaction()');
       return result;
     },
   };
 }
 
-function handleOf(connection: MysqlConnection, gate: StatementGate): MysqlConnection {
+function route(connection: MysqlConnection, gate: StatementGate): MysqlConnection {
   return createHandle(connection, {
     ...forMethods(['query', 'execute'], gate.asynchronous),
     ...forMethods(['beginTransaction', 'commit', 'rollback'], gate.ending),
@@ -68,20 +65,14 @@ function handleOf(connection: MysqlConnection, gate: StatementGate): MysqlConnec
   });
 }
 
-async function transaction(
-  pool: MysqlPool,
-  run: (guard: Guard) => Promise<void>,
-  options: LibraryOptions,
-): Promise<void> {
+async function transaction(pool: MysqlPool, run: RunGuarded, options: LibraryOptions): Promise<void> {
   const isolation = isolationClause(options);
   const connection = await pool.getConnection();
   let isReusable = true;
   try {
     if (isolation) await connection.query(`SET TRANSACTION ${isolation}`);
     await connection.query('START TRANSACTION');
-    await run(
-      new SqlGuard({ session: sessionOf(connection), handle: pool, connect: (gate) => handleOf(connection, gate) }),
-    );
+    await run(connection, route);
     await connection.query('COMMIT');
   } catch (error) {
     await connection.query('ROLLBACK').catch(() => (isReusable = false));
@@ -96,7 +87,7 @@ async function transaction(
 export function watchMysql(connection: MysqlConnection, level: unknown): TransactionWatch {
   return watchOnce(connection, () => {
     const watch = new TransactionWatch(() => sessionOf(connection), level);
-    const statements = forMethods(['query', 'execute'], readStatements(watch));
+    const statements = forMethods(['query', 'execute'], watch.readStatements());
     return interceptUntilEnd(connection, watch, { ...statements, release: before(() => watch.end(false)) });
   });
 }

@@ -2,25 +2,30 @@ import { hasMethods } from '../../common/has-methods.js';
 import { LockOptionsError } from '../../common/errors.js';
 import { hasCode } from '../database-errors.js';
 import { dialectOf, forDriver, requireTransaction, type SqlDialect, type SqlSession } from '../sql-session.js';
-import type { Failure, Guard, LibraryOptions } from '../transactions/database.js';
-import { createHandle, forMethods, intercept, type Interceptor } from '../transactions/interceptors.js';
-import { PatchCheck } from '../transactions/patch-check.js';
-import { SqlGuard } from '../transactions/sql-guard.js';
+import type { LibraryOptions } from '../transactions/database.js';
+import { before, createHandle, forMethods, intercept } from '../transactions/interceptors.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
-import { allowOnly, isolationClause, sqlClaim, type Library } from './library.js';
+import { allowOnly, isolationClause, sqlLibrary, type Library, type RunGuarded } from './library.js';
 
 /** postgres.js, and `Bun.SQL`, which has the same methods. */
-export const postgresJs: Library = {
+export const postgresJs: Library = sqlLibrary({
   recognizes: (db) => hasMethods(db, 'unsafe', 'json'),
-  claim: sqlClaim(sessionOf),
+  sessionOf,
   open: (sql) => ({
     handle: sql,
     exclusive: dialectOfClient(sql) === 'sqlite' ? sql : undefined,
     // A reserved connection can't begin a transaction either.
     isInTransaction: () => hasMethods(sql, 'savepoint') || !hasMethods(sql, 'begin'),
     transaction: (run, options) => transaction(sql, run, options),
+    // A query starts when it is awaited, and postgres.js awaits an array that the callback returns.
+    toAwaited: (result) => (Array.isArray(result) ? Promise.all(result) : result),
+    patched: {
+      packageName: hasMethods(sql, 'beginDistributed') ? 'Bun' : 'postgres',
+      isReal: (tx) => (hasMethods(sql, 'beginDistributed') || hasMethods(sql, 'largeObject')) && hasMethods(tx, 'file'),
+    },
+    isEndedByWork: (_tx, error) => hasCode(error, 'TRANSACTION_ROLLED_BACK'),
   }),
-};
+});
 
 /** Only `Bun.SQL` has adapters. */
 function dialectOfClient(sql: any): SqlDialect {
@@ -48,16 +53,17 @@ function sessionOf(sql: any): SqlSession {
  * If the connection closes, `begin` rejects at once. Version 3 still sends the later statements and its own `ROLLBACK`
  * to that connection, which ends the process with an uncaught exception. So the callback never ends for it.
  */
-async function transaction(sql: any, run: (guard: Guard) => Promise<void>, options: LibraryOptions): Promise<void> {
-  let guard: PostgresJsGuard | undefined;
+async function transaction(sql: any, run: RunGuarded, options: LibraryOptions): Promise<void> {
+  let gate: StatementGate | undefined;
   let hasRejected = false;
+  const route = (tx: object, given: StatementGate): object => handleOf(tx, (gate = given));
   const callback = (tx: object): Promise<void> =>
-    run((guard = new PostgresJsGuard(sql, tx))).finally(() => hasRejected && new Promise(() => undefined));
+    run(tx, route).finally(() => hasRejected && new Promise(() => undefined));
   try {
     await sql.begin(beginMode(sql, options), callback);
   } catch (error) {
     hasRejected = true;
-    guard?.abandon(error);
+    if (gate) gate.failure = { reason: 'disconnected', cause: error };
     throw error;
   }
 }
@@ -68,52 +74,12 @@ function beginMode(sql: object, options: LibraryOptions): string {
   return 'IMMEDIATE';
 }
 
-class PostgresJsGuard extends SqlGuard {
-  #isAbandoned = false;
-
-  constructor(sql: object, tx: object) {
-    const isBun = hasMethods(sql, 'beginDistributed');
-    const isReal = (isBun || hasMethods(sql, 'largeObject')) && hasMethods(tx, 'file');
-    const patches = new PatchCheck(isBun ? 'Bun' : 'postgres', isReal);
-    super({
-      session: sessionOf(tx),
-      handle: sql,
-      patches,
-      sessionOfWork: sessionOf,
-      connect: (gate) => handleOf(tx, gate, patches),
-      isEndedByWork: (error) => hasCode(error, 'TRANSACTION_ROLLED_BACK'),
-    });
-  }
-
-  /** Makes each further statement fail with this error. */
-  abandon(cause: unknown): void {
-    this.#isAbandoned = true;
-    this.gate.failure = { reason: 'rolled-back', cause };
-  }
-
-  override async verify(mayCommit: boolean): Promise<Failure | undefined> {
-    if (this.#isAbandoned) throw this.gate.failure?.cause;
-    return super.verify(mayCommit);
-  }
-
-  /** A query starts when it is awaited, and postgres.js awaits an array that the callback returns. */
-  toAwaited(result: unknown): unknown {
-    return Array.isArray(result) ? Promise.all(result) : result;
-  }
-}
-
-function handleOf(tx: any, gate: StatementGate, patches: PatchCheck): object {
-  const nest: Interceptor = (call, args) => {
-    const withHandle =
-      (work: any): unknown =>
-      (nested: unknown) =>
-        work(handleOf(nested, gate, patches));
-    return gate.runSavepoint(() => call(args.map((each) => (typeof each === 'function' ? withHandle(each) : each))));
-  };
+function handleOf(tx: any, gate: StatementGate): object {
+  const nest = gate.savepoint((nested) => handleOf(nested, gate));
   const methods = createHandle(tx, {
     unsafe(call, args) {
       const query: unknown = call(args);
-      patches.requireMethods(query, ['reject']);
+      gate.patches.requireMethods(query, ['reject']);
       return checkAtStart(query, args[0], gate);
     },
     // The argument is a path, which can begin like a statement.
@@ -128,30 +94,26 @@ function handleOf(tx: any, gate: StatementGate, patches: PatchCheck): object {
 /** A query can also be a fragment of another one. So the gate sees it only if it starts, which calls its handler. */
 function checkAtStart(query: any, statement: unknown, gate: StatementGate): unknown {
   if (!hasMethods(query, 'handler') && hasMethods(query, 'reject')) return checkBunQuery(query, statement, gate);
-  intercept(query, {
-    handler(call, args) {
-      try {
-        gate.check(query.strings);
-      } catch (error) {
-        return query.reject(error);
-      }
-      return call(args);
-    },
-  });
+  intercept(query, { handler: (call, args) => admitOrReject(query, query.strings, gate) && call(args) });
   return query;
 }
 
 /** Bun hides the handler of a query, so the gate sees the methods that start it. Bun doesn't send a rejected query. */
 function checkBunQuery(query: any, statement: unknown, gate: StatementGate): unknown {
-  const start: Interceptor = (call, args) => {
+  const start = before(() => {
     restore();
-    try {
-      gate.check(statement);
-    } catch (error) {
-      query.reject(error);
-    }
-    return call(args);
-  };
+    admitOrReject(query, statement, gate);
+  });
   const restore = intercept(query, forMethods(['then', 'catch', 'finally', 'execute', 'run'], start));
   return query;
+}
+
+function admitOrReject(query: any, statement: unknown, gate: StatementGate): boolean {
+  try {
+    gate.check(statement);
+    return true;
+  } catch (error) {
+    query.reject(error);
+    return false;
+  }
 }

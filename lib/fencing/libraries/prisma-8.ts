@@ -2,30 +2,28 @@ import { hasMethods } from '../../common/has-methods.js';
 import { LockOptionsError } from '../../common/errors.js';
 import { hasCode } from '../database-errors.js';
 import { requireTransaction, type SqlSession } from '../sql-session.js';
-import type { Database, Guard } from '../transactions/database.js';
 import { intercept, type Interceptor } from '../transactions/interceptors.js';
-import { PatchCheck } from '../transactions/patch-check.js';
-import { SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
-import { ifAny, sqlClaim, type Library } from './library.js';
+import { ifAny, sqlLibrary, type Library } from './library.js';
 
 /** Version 8 shares no method with earlier versions of Prisma. */
-export const prisma8: Library = {
+export const prisma8: Library = sqlLibrary({
   // The methods come first, because a transaction of Prisma 7 throws if its symbols are listed.
   recognizes: (db) =>
     hasMethods(db?.raw, 'sql') ||
-    (hasMethods(db, 'query', 'execute') && findSymbol(db, 'activitySource') !== undefined),
-  claim: sqlClaim(sessionOf),
-  open(db): Database {
+    (hasMethods(db, 'query', 'execute') && typeof keyOf(db, 'activitySource') === 'symbol'),
+  sessionOf,
+  open(db) {
     checkSupport(db, 'the client that `postgres()` of Prisma returns');
     return {
       handle: db,
       isInTransaction: () => isTransaction(db),
       isTimeout: (error) => hasCode(error, 'RUNTIME.TRANSACTION_TIMEOUT'),
-      transaction: (run, options) => db.transaction((tx: object) => run(createGuard(db, tx)), ifAny(options)),
+      transaction: (run, options) => db.transaction((tx: object) => run(tx, routeTransaction), ifAny(options)),
+      patched: { packageName: '@prisma/orm-postgres', isReal: (tx) => hasMethods(tx, 'toSql') },
     };
   },
-};
+});
 
 function isTransaction(db: object): boolean {
   return 'invalidated' in db;
@@ -65,23 +63,14 @@ function columnsOf(sql: string): object {
   return { token: 'pg/int8@1', ...(sql.endsWith('AS timeout') && { timeout: text }) };
 }
 
-function createGuard(db: object, tx: object): Guard {
-  const patches = new PatchCheck('@prisma/orm-postgres', hasMethods(tx, 'toSql'));
-  return new SqlGuard({
-    session: sessionOf(tx),
-    handle: db,
-    patches,
-    sessionOfWork: sessionOf,
-    connect(gate) {
-      // `tx` inherits from an object of this transaction alone, which also runs the statements of `tx.orm`.
-      const scope = Object.getPrototypeOf(tx);
-      const prepared = ['preparedStatementExecute', 'preparedStatementQuery'].map((name) => keyOf(scope, name));
-      patches.requireMethods(scope, ['execute', 'query', 'transaction', ...prepared]);
-      patches.requireMethods(scope[keyOf(scope, 'activitySource')], ['startActivity']);
-      route(scope, gate);
-      return tx;
-    },
-  });
+function routeTransaction(tx: object, gate: StatementGate): object {
+  // `tx` inherits from an object of this transaction alone, which also runs the statements of `tx.orm`.
+  const scope = Object.getPrototypeOf(tx);
+  const prepared = ['preparedStatementExecute', 'preparedStatementQuery'].map((name) => keyOf(scope, name));
+  gate.patches.requireMethods(scope, ['execute', 'query', 'transaction', ...prepared]);
+  gate.patches.requireMethods(scope[keyOf(scope, 'activitySource')], ['startActivity']);
+  route(scope, gate);
+  return tx;
 }
 
 /** Routes the statements of a transaction through the gate, with those of its savepoints and of each call of the ORM. */
@@ -92,13 +81,11 @@ function route(scope: any, gate: StatementGate): object {
     return new rows.constructor(readRows(rows, textOf(args[0]), gate));
   };
   const startActivity: Interceptor = async (call, args) => route(await call(args), gate);
-  const transaction: Interceptor = (call, [work, ...rest]) =>
-    gate.runSavepoint(() => call([(nested: object) => work(route(nested, gate)), ...rest]));
   intercept(scope, {
     execute,
     query,
     startActivity,
-    transaction,
+    transaction: gate.savepoint((nested) => route(nested, gate)),
     [keyOf(scope, 'preparedStatementExecute')]: execute,
     [keyOf(scope, 'preparedStatementQuery')]: query,
   });
@@ -122,11 +109,7 @@ function textOf(plan: any): unknown {
   return plan?.sql ?? plan?.ast?.parts;
 }
 
+/** Prisma doesn't register its symbols, so only their descriptions identify them. Without one, it returns the name. */
 function keyOf(scope: object, name: string): PropertyKey {
-  return findSymbol(scope, name) ?? name;
-}
-
-/** Prisma doesn't register its symbols, so only their descriptions identify them. */
-function findSymbol(object: object, description: string): symbol | undefined {
-  return Object.getOwnPropertySymbols(object).find((symbol) => symbol.description === description);
+  return Object.getOwnPropertySymbols(scope).find((symbol) => symbol.description === name) ?? name;
 }

@@ -2,23 +2,13 @@ import { hasMethods } from '../../common/has-methods.js';
 import { LockOptionsError } from '../../common/errors.js';
 import { hasCode } from '../database-errors.js';
 import { dialectOf, forDriver, requireTransaction, type SqlSession } from '../sql-session.js';
-import { FailedCommit, type Guard, type LibraryOptions } from '../transactions/database.js';
-import { hookOnce, intercept, type Interceptor } from '../transactions/interceptors.js';
-import { PatchCheck, type Explanation } from '../transactions/patch-check.js';
-import { isMissingMark, SqlGuard } from '../transactions/sql-guard.js';
+import { FailedCommit, type LibraryOptions } from '../transactions/database.js';
+import { after, hookOnce, intercept, type Interceptor } from '../transactions/interceptors.js';
+import { isMissingMark } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
-import { ifAny, sqlClaim, type Library } from './library.js';
+import { ifAny, sqlLibrary, type Library, type RunGuarded } from './library.js';
 import { TransactionWatch, type ObservedTransaction } from '../transactions/transaction-watch.js';
-import {
-  after,
-  asOwner,
-  checkAndCommit,
-  endsWith,
-  isolationLevels,
-  noteCommit,
-  readStatements,
-  UNSEEN,
-} from '../transactions/watching.js';
+import { asOwner, isolationLevels, noteCommit, UNSEEN } from '../transactions/watching.js';
 import { setImmediate } from '../../common/runtime.js';
 
 const CANNOT_BE_PREPARED = '1295';
@@ -28,16 +18,14 @@ const SCOPE = Symbol.for('prisma.client.transaction.scope_context');
 const UNKNOWN_SCHEMA =
   'fencedTransaction() no longer finds the schema of the adapter. Without the option `schema`, it can claim in another table of tokens, and accept a stale token.';
 
-const WRAPPER: Explanation = {
-  cause: 'A wrapper of `$transaction` has started the transaction on another Prisma client.',
-  remedy:
-    'Let the wrapper pass on its `this`, as in `super.$transaction(...args)` or `original.apply(this, args)`, without `bind`. ' +
-    'If nothing wraps that method, update nestjs-fenced-lock for your version of @prisma/client.',
-};
+const blameWrapper = (effect: string): string =>
+  `A wrapper of \`$transaction\` has started the transaction on another Prisma client. ${effect} ` +
+  'Let the wrapper pass on its `this`, as in `super.$transaction(...args)` or `original.apply(this, args)`, without `bind`. ' +
+  'If nothing wraps that method, update nestjs-fenced-lock for your version of @prisma/client.';
 
-export const prisma: Library = {
+export const prisma: Library = sqlLibrary({
   recognizes: (db) => hasMethods(db, '$queryRawUnsafe'),
-  claim: sqlClaim(sessionOf),
+  sessionOf,
   open: (db) => ({
     handle: db,
     // Clients with extensions share it.
@@ -45,9 +33,10 @@ export const prisma: Library = {
     exclusive: dialectOf(db._activeProvider) === 'sqlite' ? db._engineConfig : undefined,
     isInTransaction: () => !hasMethods(db, '$connect'),
     transaction: (run, options) => transaction(db, run, options),
+    patched: { packageName: '@prisma/client', isReal },
   }),
   sources: [{ methods: ['$queryRawUnsafe', '$executeRawUnsafe'], isProxy: true, read: readTransaction, attach }],
-};
+});
 
 function sessionOf(tx: any): SqlSession {
   requireTransaction(!hasMethods(tx, '$connect'), 'prisma.$transaction()');
@@ -56,30 +45,37 @@ function sessionOf(tx: any): SqlSession {
     dialect,
     schema: tx._engineConfig?.adapter?.options?.schema,
     preparesAll: true,
-    run: (sql, params, reads) =>
-      tx[reads ? '$queryRawUnsafe' : '$executeRawUnsafe'](forDriver(dialect, sql), ...params),
+    async run(sql, params, reads) {
+      try {
+        return await tx[reads ? '$queryRawUnsafe' : '$executeRawUnsafe'](forDriver(dialect, sql), ...params);
+      } catch (cause) {
+        throw hasCode(cause, CANNOT_BE_PREPARED) ? Object.assign(noSavepoints(), { cause }) : cause;
+      }
+    },
   };
 }
 
-function transaction(db: any, run: (guard: Guard) => Promise<void>, options: LibraryOptions): Promise<unknown> {
+function noSavepoints(): LockOptionsError {
+  const remedy =
+    'on MySQL, `fencedTransaction` needs a version with nested transactions, such as 7.10. Upgrade Prisma, or call `claimFence` in `$transaction()`.';
+  return new LockOptionsError('db', 'of this version of Prisma', remedy);
+}
+
+function transaction(db: any, run: RunGuarded, options: LibraryOptions): Promise<unknown> {
   // A transaction shares its methods with its client, so this call needs a copy of the client. An empty extension makes
   // one. An extension for queries would also copy their arguments, which loses methods such as `toJSON()`.
   const client = db.$extends?.({}) ?? db;
-  const runWith = (Class: typeof SqlGuard, tx: any): Promise<void> => {
-    const patches = new PatchCheck('@prisma/client', isReal(tx));
-    patches.require(db._engineConfig !== undefined, UNKNOWN_SCHEMA);
-    const connect = (gate: StatementGate): object => {
-      if (client !== db) intercept(client, { _executeRequest: requestThrough(gate) });
-      if (tx._executeRequest !== client._executeRequest) patches.foundBypass(WRAPPER);
-      return tx;
-    };
-    return run(new Class({ session: sessionOf(tx), handle: db, patches, connect }));
+  const route = (tx: any, gate: StatementGate): object => {
+    gate.patches.require(db._engineConfig !== undefined, UNKNOWN_SCHEMA);
+    if (client !== db) intercept(client, { _executeRequest: requestThrough(gate) });
+    if (tx._executeRequest !== client._executeRequest) gate.patches.foundBypass(blameWrapper);
+    return tx;
   };
   // Prisma prepares each statement, and MySQL can't prepare `SAVEPOINT`. A nested transaction of Prisma has one.
   const callback = (tx: any): Promise<void> =>
     dialectOf(db._activeProvider) === 'mysql' && hasMethods(tx, '$transaction')
-      ? runInSavepoint(tx, (nested) => runWith(GuardInSavepoint, nested))
-      : runWith(PrismaGuard, tx);
+      ? runInSavepoint(tx, (nested) => run(nested, route, 'library'))
+      : run(tx, route);
   return client.$transaction(callback, ifAny(options));
 }
 
@@ -105,24 +101,6 @@ async function runInSavepoint(tx: any, run: (tx: object) => Promise<void>): Prom
     await tx.$transaction((nested: object) => run(nested).then(() => (hasRun = true)));
   } catch (cause) {
     throw hasRun && isMissingMark(cause) ? new FailedCommit({ reason: 'ended', cause }) : cause;
-  }
-}
-
-/** Needs no mark of its own, because `runInSavepoint` has one. */
-class GuardInSavepoint extends SqlGuard {
-  protected override setMark(): Promise<void> {
-    return Promise.resolve();
-  }
-}
-
-class PrismaGuard extends SqlGuard {
-  protected override async setMark(): Promise<void> {
-    await super.setMark().catch((cause: unknown) => {
-      if (!hasCode(cause, CANNOT_BE_PREPARED)) throw cause;
-      const remedy =
-        'on MySQL, `fencedTransaction` needs a version with nested transactions, such as 7.10. Upgrade Prisma, or call `claimFence` in `$transaction()`.';
-      throw Object.assign(new LockOptionsError('db', 'of this version of Prisma', remedy), { cause });
-    });
   }
 }
 
@@ -187,15 +165,15 @@ function watchClient({ _engine: engine, _requestHandler: handler }: any): Map<un
     const [{ transaction: given, action, args: statement }] = args;
     const watch = open.get(given?.id)?.watch;
     if (/^(?:create|update|upsert|delete)/.test(action)) watch?.written();
-    return watch ? readStatements(watch)(() => call(args), [statement?.query]) : call(args);
+    return watch ? watch.readStatements()(() => call(args), [statement?.query]) : call(args);
   };
   const transaction: Interceptor = (call, args) => {
     const [action, , info] = args;
     const { watch, stack } = open.get(action === 'start' ? info?.newTxId : info?.id) ?? {};
     if (!watch) return call(args);
     if (!stack || stack.length <= 1) {
-      const end = (): unknown => endsWith(watch, action === 'commit')(call, args);
-      return action === 'commit' ? checkAndCommit(watch, end) : end();
+      const end = (): unknown => watch.ending(action === 'commit')(call, args);
+      return action === 'commit' ? watch.checkAndCommit(end) : end();
     }
     if (action === 'start') watch.savepointSet(stack.at(-1));
     if (action === 'rollback') watch.rolledBackTo(stack.at(-1));

@@ -1,36 +1,30 @@
 import { hasMethods } from '../../common/has-methods.js';
 import { dialectOf, numberParameters, requireTransaction, type SqlSession } from '../sql-session.js';
-import type { Database, Guard } from '../transactions/database.js';
-import { forMethods, hookOnce, intercept, type Interceptor } from '../transactions/interceptors.js';
-import { PatchCheck } from '../transactions/patch-check.js';
-import { SqlGuard } from '../transactions/sql-guard.js';
+import { before, forMethods, hookOnce, intercept, type Interceptor } from '../transactions/interceptors.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
-import { refuseOptions, sqlClaim, unsupportedDatabase, type Library } from './library.js';
+import { refuseOptions, sqlLibrary, unsupportedDatabase, type Library, type RunGuarded } from './library.js';
 import { TransactionWatch, type ObservedTransaction } from '../transactions/transaction-watch.js';
-import {
-  asOwner,
-  before,
-  checkAndCommit,
-  endsWith,
-  noteCommit,
-  readStatements,
-  watchOnce,
-} from '../transactions/watching.js';
+import { asOwner, noteCommit, watchOnce } from '../transactions/watching.js';
 import { readMessagesOfPg } from './pg.js';
 
 /** Those of the drivers. */
 const STATEMENT_METHODS = ['query', 'execute', 'all', 'run'];
 
-export const sequelize: Library = {
+export const sequelize: Library = sqlLibrary({
   recognizes: (db) => isMainObject(db) || isMainObject(db?.sequelize),
-  claim: sqlClaim(sessionOf),
-  open(db): Database {
+  sessionOf,
+  open(db) {
     if (!isMainObject(db)) throw unsupportedDatabase(db);
     return {
       handle: db,
       exclusive: dialectOf(db.getDialect()) === 'sqlite' ? db : undefined,
       transaction: (run, options) =>
         db.transaction({ ...refuseOptions(options, 'transaction') }, (transaction: unknown) => guard(transaction, run)),
+      patched: {
+        packageName: 'sequelize',
+        isReal: (tx) => hasMethods(db, 'showAllSchemas') && hasMethods(tx, 'afterCommit'),
+      },
+      isEndedByWork: (transaction) => Boolean(transaction.finished),
     };
   },
   sources: [
@@ -46,7 +40,7 @@ export const sequelize: Library = {
     },
     { methods: ['afterCommit', 'rollback'], read: readTransaction },
   ],
-};
+});
 
 function isMainObject(db: unknown): boolean {
   return hasMethods(db, 'getDialect', 'getQueryInterface');
@@ -66,9 +60,9 @@ function sessionOf(transaction: any): SqlSession {
   };
 }
 
-async function guard(transaction: any, run: (guard: Guard) => Promise<void>): Promise<void> {
+async function guard(transaction: any, run: RunGuarded): Promise<void> {
   let restore: (() => void) | undefined;
-  const connect = (gate: StatementGate): object => {
+  const route = (_transaction: unknown, gate: StatementGate): object => {
     // Sequelize finishes a transaction before it commits or rolls back, and then refuses its queries itself. After a
     // deadlock, it does that at once, and the connection can already belong to other code.
     const send = gate.shared((call, args) => (transaction.finished ? call(args) : gate.asynchronous(call, args)));
@@ -76,17 +70,7 @@ async function guard(transaction: any, run: (guard: Guard) => Promise<void>): Pr
     restore = intercept(transaction.connection, forMethods(STATEMENT_METHODS, send));
     return transaction;
   };
-  const isEndedByWork = (): boolean => Boolean(transaction.finished);
-  const handle = transaction.sequelize;
-  const patches = new PatchCheck(
-    'sequelize',
-    hasMethods(handle, 'showAllSchemas') && hasMethods(transaction, 'afterCommit'),
-  );
-  try {
-    await run(new SqlGuard({ session: sessionOf(transaction), handle, patches, connect, isEndedByWork }));
-  } finally {
-    restore?.();
-  }
+  await run(transaction, route).finally(() => restore?.());
 }
 
 const commitTransaction: Interceptor = (call, args) => {
@@ -100,9 +84,7 @@ function readTransaction(transaction: any): ObservedTransaction | undefined {
   // A stand-in of a test never ends.
   if (!transaction?.sequelize) return undefined;
   if (transaction.parent) return readTransaction(transaction.parent);
-  const watch = (): TransactionWatch => watchOnce(transaction, watchTransaction);
-  // The types of Sequelize lack `finished`, so its absence proves nothing.
-  return { state: () => (transaction.finished ? 'ended' : 'unknown'), watch };
+  return { isOpen: () => !transaction.finished, watch: () => watchOnce(transaction, watchTransaction) };
 }
 
 function watchTransaction(transaction: any): TransactionWatch {
@@ -110,9 +92,9 @@ function watchTransaction(transaction: any): TransactionWatch {
   const watch = new TransactionWatch(() => sessionOf(transaction), options?.isolationLevel);
   readMessagesOfPg(watch, connection);
   const restore = intercept(connection, {
-    ...forMethods(STATEMENT_METHODS, readStatements(watch)),
+    ...forMethods(STATEMENT_METHODS, watch.readStatements()),
     // The driver of SQL Server has methods for savepoints, which take a callback and the name.
-    execSql: before(() => watch.used()),
+    execSql: watch.use,
     saveTransaction: before((_callback, name) => watch.savepointSet(name)),
     rollbackTransaction: before((_callback, name) => watch.rolledBackTo(name)),
   });
@@ -121,9 +103,9 @@ function watchTransaction(transaction: any): TransactionWatch {
   intercept(transaction, {
     commit(call, args) {
       commits = true;
-      return checkAndCommit(watch, () => endsWith(watch, true)(call, args));
+      return watch.checkAndCommit(() => watch.ending(true)(call, args));
     },
-    rollback: endsWith(watch, false),
+    rollback: watch.ending(false),
     // The hooks of `afterCommit` can ask for a kept key. Without `forceCleanup`, this also follows a failed commit.
     cleanup: before(() => transaction.forceCleanup && watch.end(commits)),
   });

@@ -1,19 +1,17 @@
 import { hasMethods } from '../../common/has-methods.js';
 import { requireTransaction, type SqliteDatabase, type SqlSession } from '../sql-session.js';
-import type { Database, Guard } from '../transactions/database.js';
 import { openCalls } from '../transactions/guarded-transaction.js';
 import { createHandle, forMethods, type Interceptor } from '../transactions/interceptors.js';
 import { statusOfConnection } from '../transactions/server-status.js';
-import { SqlGuard } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
-import { allowOnly, sqlClaim, type Library } from './library.js';
+import { allowOnly, sqlLibrary, type Library, type SqlDatabase } from './library.js';
 
 /** better-sqlite3, and each database with the same methods, such as that of `bun:sqlite`. */
-export const sqlite: Library = {
+export const sqlite: Library = sqlLibrary({
   recognizes: (db) => hasMethods(db, 'prepare', 'exec'),
-  claim: sqlClaim(sessionOf),
+  sessionOf,
   open: (db) => openSqlite(db, db, (handle) => handle),
-};
+});
 
 /**
  * @param main the object that the application uses: `db`, or one of a library that sends its statements to `db`
@@ -23,22 +21,24 @@ export function openSqlite(
   db: SqliteDatabase,
   main: object,
   toTransaction: (handle: SqliteDatabase) => object,
-): Database {
-  const createGuard = (): Guard =>
-    new SqlGuard({
-      session: sessionOf(db),
-      handle: db,
-      connection: db,
-      connect: (gate) => toTransaction(handleOf(db, gate)),
-    });
+): SqlDatabase {
   return {
     handle: main,
     pool: db,
     exclusive: db,
-    transaction(run, options) {
+    async transaction(run, options) {
       allowOnly(options);
-      return transaction(db, () => run(createGuard()));
+      db.exec('BEGIN IMMEDIATE');
+      try {
+        await run(db, (_db, gate) => toTransaction(handleOf(db, gate)));
+        db.exec('COMMIT');
+      } catch (error) {
+        // After some errors, SQLite has already rolled back.
+        await Promise.try(() => db.exec('ROLLBACK')).catch(() => undefined);
+        throw error;
+      }
     },
+    sessionOf,
   };
 }
 
@@ -48,6 +48,7 @@ function sessionOf(db: any): SqlSession {
 }
 
 function handleOf(db: SqliteDatabase, gate: StatementGate): SqliteDatabase {
+  gate.watch(db);
   const runPrepared: Interceptor = (call, args) => {
     // An application may keep a prepared statement for its later guarded transactions.
     const isInLaterOne = gate.isClosed && openCalls().some(({ transaction }) => transaction.database.pool === db);
@@ -65,19 +66,4 @@ function handleOf(db: SqliteDatabase, gate: StatementGate): SqliteDatabase {
     ...forMethods(['exec', 'run'], gate.synchronous),
     ...forMethods(['prepare', 'query'], prepare),
   });
-}
-
-async function transaction(db: SqliteDatabase, run: () => Promise<void>): Promise<void> {
-  db.exec('BEGIN IMMEDIATE');
-  try {
-    await run();
-    db.exec('COMMIT');
-  } catch (error) {
-    try {
-      db.exec('ROLLBACK');
-    } catch {
-      // After some errors, SQLite has already rolled back.
-    }
-    throw error;
-  }
 }

@@ -1,6 +1,5 @@
 import type { FencedTransactionError } from '../../common/errors.js';
 import type { Claim } from '../fence.js';
-import type { IdleLimit } from './keep-alive.js';
 import type { TransactionWatch } from './transaction-watch.js';
 
 /** The options of a call that belong to the database library. */
@@ -18,8 +17,14 @@ export interface Database {
   isInTransaction?(): boolean;
   /** Whether the library has ended the transaction with this error. Later errors of the work only follow from it. */
   isTimeout?(error: unknown): boolean;
-  /** Returns the database for a nested call that gets its own transaction, if it can't be this one. */
-  fork?(): Database;
+  /** Returns the main object for a nested call that gets its own transaction, if it can't be this one. */
+  fork?(): object;
+  /** Returns what the library would await, if that is not the result of the callback itself. */
+  toAwaited?(result: unknown): unknown;
+  /** Throws if the transaction must not continue after a joined call has claimed a further resource. */
+  checkFurtherClaim?(tx: any): void;
+  /** Sends the writes that the library holds back until the work has ended. */
+  flush?(tx: any): Promise<void>;
   /** Commits if `run` resolves, and rolls back if it rejects. */
   transaction(run: (guard: Guard) => Promise<void>, options: LibraryOptions): PromiseLike<unknown>;
 }
@@ -34,20 +39,14 @@ export interface Failure {
 export interface Guard {
   /** What the work gets. */
   readonly tx: object;
-  /** The connection of the driver, if the library shows it. */
-  readonly driverConnection?: unknown;
+  /** The object in which the library shows this transaction to locked calls. A mock has none. */
+  readonly source?: object;
   /** For the locked calls in the work, if the library has no watch of its own. */
   createWatch?(): TransactionWatch;
   /** Returns a text that is equal for all connections to this database, or undefined if a claim never waits. */
   identify(): Promise<string | undefined>;
-  /** @param idleLimit given with the first claim, from which on the transaction blocks later holders */
-  claim(claim: Claim, idleLimit?: IdleLimit): Promise<void>;
-  /** Marks the transaction, so that `verify` can distinguish it from a later one on the same connection. */
-  mark?(): Promise<void>;
-  /** Returns what the library would await, if that is not the result of the callback itself. */
-  toAwaited?(result: unknown): unknown;
-  /** Sends the writes that the library holds back until the work has ended. */
-  flush?(): Promise<void>;
+  /** The first claim also marks the transaction, so that `verify` can tell it from a later one on its connection. */
+  claim(claim: Claim, isFirst: boolean): Promise<void>;
   /**
    * Refuses all further statements of the work, and waits for those that it has accepted. It never rejects.
    * @param isWork whether the running code was started by the work
@@ -58,8 +57,6 @@ export interface Guard {
    * @param mayCommit whether all checks in the process have passed
    */
   verify(mayCommit: boolean): Promise<Failure | undefined>;
-  /** Whether the guard has caused this error of the work, to keep it from ending the transaction. */
-  hasCaused(error: unknown): boolean;
 }
 
 /** Thrown by `Database.transaction` for a failure that shows only at the commit. */

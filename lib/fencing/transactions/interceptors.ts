@@ -9,6 +9,39 @@ export function forMethods(names: readonly string[], interceptor: Interceptor): 
   return Object.fromEntries(names.map((name) => [name, interceptor]));
 }
 
+export function before(listener: (...args: any[]) => unknown): Interceptor {
+  return (call, args) => {
+    listener(...args);
+    return call(args);
+  };
+}
+
+/** Delays a result until `react` has ended, so that the keys are free when the caller learns of its commit. */
+export function after<T>(
+  result: PromiseLike<T>,
+  react: (hasSucceeded: boolean, error?: unknown) => unknown,
+): Promise<T> {
+  return Promise.resolve(result).then(
+    async (value) => {
+      await react(true);
+      return value;
+    },
+    async (error: unknown) => {
+      await react(false, error);
+      throw error;
+    },
+  );
+}
+
+/** For a method that passes a transaction to its callback. The callback gets the result of `replace` instead. */
+export function replacingTransaction(replace: (tx: any) => unknown): Interceptor {
+  const wrap = (work: (tx: unknown) => unknown): unknown =>
+    function (this: unknown, tx: unknown): unknown {
+      return work.call(this, replace(tx));
+    };
+  return (call, args) => call(args.map((each) => (typeof each === 'function' ? wrap(each) : each)));
+}
+
 /**
  * Returns a handle of an object that outlives the transaction, such as a pooled connection. The object stays as it is.
  * @param getters replace properties of the object

@@ -1,19 +1,22 @@
 import { LockOptionsError } from '../../common/errors.js';
 import { waitAtMost } from '../../common/promises.js';
 import { systemRuntime } from '../../common/runtime.js';
-import { HeldLock } from '../../locks/holding/held-lock.js';
+import type { HeldLock } from '../../locks/holding/held-lock.js';
 import { findScope } from '../../locks/units/lock-scope.js';
-import { currentUnits, type Units } from '../../locks/units/unit.js';
-import { ReentrantLock } from '../../locks/holding/reentrancy.js';
 import type { Claim } from '../fence.js';
+import { findLibrary } from '../libraries/index.js';
+import { noteClaim } from '../observed-transactions.js';
 import type { Database } from './database.js';
 import {
+  cannotJoin,
+  guardedTransactions,
   isAwaitedByCallback,
   openCalls,
   type Call,
   type GuardedTransaction,
   type Request,
 } from './guarded-transaction.js';
+import { runInOrder } from './run-guarded.js';
 
 /** How long a nested call with its own transaction waits for the outer one, which may be waiting for it. */
 const OUTER_WAIT_MS = 5000;
@@ -24,13 +27,45 @@ const WAITING_ADVICE =
   'A nested call with `join: false`, with a lock with `once` that the outer work has taken, or with the lock of another request gets its own transaction. ' +
   "Call it after the outer call, or don't await it there.";
 
-/** Returns a function that tells later whether the running code is a part of the work of a lock. */
-export function rememberLocks(): (lock: HeldLock) => boolean {
-  const units = currentUnits();
-  return (lock) => isInWorkOf(lock, units);
+/** Runs the work in the guarded transaction that the running code has on `db`, or else in a new one. */
+export async function joinOrRun(db: any, request: Request): Promise<unknown> {
+  const given = guardedTransactions.get(db);
+  if (given?.isOpen) {
+    if (request.join) return join(given, request);
+    const remedy = 'a call that gets the transaction always joins it. Give the database instead of the transaction.';
+    throw new LockOptionsError('join', request.join, remedy);
+  }
+  const library = findLibrary(db);
+  const database = library.open(db);
+  if (openCalls().length === 0) return runInOrder(database, request);
+  const outerCalls = openCalls().filter(({ transaction }) => poolOf(transaction.database) === poolOf(database));
+  if (outerCalls.length === 0) return runInOrder(database, { ...request, isAwaited: await isAwaitedByCallback() });
+
+  const joinable = outerCalls.find(
+    ({ transaction }) => transaction.tx === database.handle || transaction.database.handle === database.handle,
+  )?.transaction;
+  const fork = (): Database => (joinable && database.fork ? library.open(database.fork()) : database);
+  const callsOfJoinable = outerCalls.filter(({ transaction }) => transaction === (joinable ?? transaction));
+  if (needsOwnTransaction(request, callsOfJoinable, joinable)) return runBesideOuter(outerCalls, fork(), request);
+  // A second transaction could wait for the connection or the rows of the first one, which waits for it.
+  if (!joinable) throw cannotJoin();
+  if (hasOtherLock(request, callsOfJoinable, joinable)) await waitUntilAwaited(joinable);
+  if (joinable.isOpen) return join(joinable, request);
+  // A call that the outer work has not awaited may still be a part of it, such as the credit after a failed debit.
+  await waitAtMost(systemRuntime, OUTER_WAIT_MS, joinable.ended);
+  if (!joinable.hasCommitted) throw outerFailed();
+  return runInOrder(fork(), request);
 }
 
-function isInWorkOf(lock: HeldLock, units?: Units): boolean {
+function join(transaction: GuardedTransaction, request: Request): Promise<unknown> {
+  return transaction.join(request, noteClaim(request.claim, transaction.tx));
+}
+
+function poolOf({ pool, handle }: Database): object {
+  return pool ?? handle;
+}
+
+function isInWorkOf(lock: HeldLock, { units }: Request): boolean {
   return findScope((scope) => scope.lock === lock, units) !== undefined;
 }
 
@@ -38,26 +73,26 @@ function isInWorkOf(lock: HeldLock, units?: Units): boolean {
  * Whether a call inside the work of `outerCalls` must commit on its own, instead of joining them.
  * @param joinable their transaction, if it has the same database object
  */
-export function needsOwnTransaction(
+function needsOwnTransaction(
   request: Request,
   outerCalls: readonly Call[],
   joinable: GuardedTransaction | undefined,
 ): boolean {
   if (!request.join) return true;
-  const lock = heldLockOf(request.claim);
+  const lock = request.claim.heldLock;
   if (!lock || outerCalls.some((outer) => isClaimOf(outer.claim, lock))) return false;
   // A queue in the process can run the task of one request in the async context of another one.
-  if (lock.hasScope && !isInWorkOf(lock)) return true;
+  if (lock.hasScope && !isInWorkOf(lock, request)) return true;
   // The mark of `once` says that the work is saved. Only a lock around the outer call sets it after the commit.
-  const canJoin = joinable?.request.isInWorkOf(lock) && joinable.hasIsolationLevelOf(request);
+  const canJoin = joinable && isInWorkOf(lock, joinable.request) && joinable.hasIsolationLevelOf(request);
   return lock.hasOnce && !canJoin;
 }
 
 /** Whether the lock of a nested call is neither one of `outerCalls` nor one around their transaction. */
-export function hasOtherLock({ claim }: Request, outerCalls: readonly Call[], outer: GuardedTransaction): boolean {
-  const lock = heldLockOf(claim);
+function hasOtherLock({ claim }: Request, outerCalls: readonly Call[], outer: GuardedTransaction): boolean {
+  const lock = claim.heldLock;
   if (!lock) return !outerCalls.some((call) => call.claim.token === claim.token);
-  return !outerCalls.some((call) => isClaimOf(call.claim, lock)) && !outer.request.isInWorkOf(lock);
+  return !outerCalls.some((call) => isClaimOf(call.claim, lock)) && !isInWorkOf(lock, outer.request);
 }
 
 /**
@@ -66,7 +101,7 @@ export function hasOtherLock({ claim }: Request, outerCalls: readonly Call[], ou
  * on its own before then, because the outer work may await it later, or in a way that no stack trace shows. A long wait
  * proves no such await, because the outer work can also be slow.
  */
-export async function waitUntilAwaited(outer: GuardedTransaction): Promise<void> {
+async function waitUntilAwaited(outer: GuardedTransaction): Promise<void> {
   const calls = openCalls();
   const callsBetween = calls.slice(
     0,
@@ -79,12 +114,6 @@ export async function waitUntilAwaited(outer: GuardedTransaction): Promise<void>
     if (waitedMs >= OUTER_WAIT_MS) throw notAwaited();
     await waitAtMost(systemRuntime, AWAIT_CHECK_MS, outer.ended);
   }
-}
-
-/** A call that the outer work has not awaited may still be a part of it, such as the credit after a failed debit. */
-export async function waitForCommit(outer: GuardedTransaction): Promise<void> {
-  await waitAtMost(systemRuntime, OUTER_WAIT_MS, outer.ended);
-  if (!outer.hasCommitted) throw outerFailed();
 }
 
 /** The outer work has not awaited a nested call, so probably no code handles this error. */
@@ -109,46 +138,33 @@ function notAwaited(): LockOptionsError {
   return new UnawaitedCallError(remedy);
 }
 
-/** A bare token, as `@FencingToken()` injects it, has a known lock only in the async context of that lock. */
-export function heldLockOf({ lock, token }: Claim): HeldLock | undefined {
-  if (lock instanceof ReentrantLock) return lock.outer.unwrap();
-  if (lock instanceof HeldLock) return lock.unwrap();
-  return findScope((scope) => scope.lock.token === token)?.lock;
-}
-
 function isClaimOf(claim: Claim, lock: HeldLock): boolean {
-  return claim.lock ? heldLockOf(claim) === lock : claim.token === lock.token;
-}
-
-/** Waits for an outer transaction that has the connection or the resource that a nested call needs. */
-export async function waitForOuter(outer: GuardedTransaction): Promise<void> {
-  await waitAtMost(systemRuntime, OUTER_WAIT_MS, outer.ended);
-  if (outer.isOpen) throw waitedInVain('an outer `fencedTransaction` that has the only connection or the same key');
+  return claim.lock ? claim.heldLock === lock : claim.token === lock.token;
 }
 
 /**
  * Runs a nested call in its own transaction. The outer call may await it, and neither the pool nor the database can see
  * that they then wait for each other. So the call fails if it gets no connection, and warns if it takes long.
  */
-export async function runBesideOuter(
-  outer: GuardedTransaction,
-  database: Database,
-  runOn: (database: Database) => Promise<unknown>,
-): Promise<unknown> {
+async function runBesideOuter(outerCalls: readonly Call[], database: Database, request: Request): Promise<unknown> {
+  for (const { transaction: outer } of outerCalls) {
+    const needsSameObject = database.exclusive !== undefined && database.exclusive === outer.database.exclusive;
+    if (!needsSameObject && !outer.hasClaimedPartOf(request.claim)) continue;
+    await waitAtMost(systemRuntime, OUTER_WAIT_MS, outer.ended);
+    if (outer.isOpen) throw waitedInVain('an outer `fencedTransaction` that has the only connection or the same key');
+  }
   let hasBegun = false;
   let refusal: Error | undefined;
-  const result = runOn({
-    ...database,
-    transaction: (run, options) =>
-      database.transaction(async (guard) => {
-        hasBegun = true;
-        if (!refusal) return run(guard);
-        await guard.close(() => false);
-        throw refusal;
-      }, options),
-  });
+  const transaction: Database['transaction'] = (run, options) =>
+    database.transaction(async (guard) => {
+      hasBegun = true;
+      if (!refusal) return run(guard);
+      await guard.close(() => false);
+      throw refusal;
+    }, options);
+  const result = runInOrder({ ...database, transaction }, request);
   let hasEitherEnded = false;
-  const either = Promise.race([outer.ended, result]).finally(() => (hasEitherEnded = true));
+  const either = Promise.race([outerCalls[0]!.transaction.ended, result]).finally(() => (hasEitherEnded = true));
   await waitAtMost(systemRuntime, OUTER_WAIT_MS, either);
   if (hasEitherEnded) return result;
   if (!hasBegun) throw (refusal = waitedInVain('a connection, while an outer `fencedTransaction` keeps one'));

@@ -1,21 +1,15 @@
 import { readFileSync } from 'node:fs';
-import { dirname, join, resolve } from 'node:path';
+import { resolve } from 'node:path';
 
 const LATE_STATEMENTS =
   'fencedTransaction() no longer refuses each statement that comes after the end of its work, or after a COMMIT or ROLLBACK of the work. ' +
   'Such a statement can run without the claim.';
 
-/** The sentences of a warning before and after its effect. */
-export interface Explanation {
-  readonly cause: string;
-  readonly remedy: string;
-}
-
 const warnings = new Set<string>();
 
 /** Warns once in each process if a library has changed a private member that the guard of a transaction needs. */
 export class PatchCheck {
-  #bypass: Explanation | undefined;
+  #explain = (effect: string): string => blameVersion(this.packageName, effect);
 
   /**
    * @param isReal false for a mock, which has only the members that its test calls. A member that applications rarely
@@ -28,17 +22,14 @@ export class PatchCheck {
 
   /** @param effect what doesn't work if `isMet` is false */
   require(isMet: boolean, effect = LATE_STATEMENTS): void {
-    const { packageName } = this;
-    if (isMet || !this.isReal) return;
-    if (warnings.has(packageName + effect)) return;
-    warnings.add(packageName + effect);
-    const { cause, remedy } = this.#bypass ?? explainByVersion(packageName);
-    process.emitWarning(`${cause} ${effect} ${remedy}`, 'LockOptionsWarning');
+    if (isMet || !this.isReal || warnings.has(this.packageName + effect)) return;
+    warnings.add(this.packageName + effect);
+    process.emitWarning(this.#explain(effect), 'LockOptionsWarning');
   }
 
   /** The application has bypassed a patch, so the version is not to blame if a later check fails. */
-  foundBypass(explanation: Explanation): void {
-    this.#bypass = explanation;
+  foundBypass(explain: (effect: string) => string): void {
+    this.#explain = explain;
   }
 
   /** For the methods that the gate replaces. */
@@ -47,12 +38,10 @@ export class PatchCheck {
   }
 }
 
-function explainByVersion(packageName: string): Explanation {
+function blameVersion(packageName: string, effect: string): string {
   const version = findVersion(packageName);
-  return {
-    cause: `This version of ${packageName}${version ? ` (${version})` : ''} is not supported.`,
-    remedy: 'Update nestjs-fenced-lock, or install an earlier version of that package.',
-  };
+  const remedy = 'Update nestjs-fenced-lock, or install an earlier version of that package.';
+  return `This version of ${packageName}${version ? ` (${version})` : ''} is not supported. ${effect} ${remedy}`;
 }
 
 /**
@@ -61,16 +50,13 @@ function explainByVersion(packageName: string): Explanation {
  */
 function findVersion(packageName: string): string | undefined {
   if (packageName === 'Bun') return process.versions['bun'];
-  for (const folder of [process.argv[1] ?? '.', '.'].flatMap((path) => withParents(resolve(path)))) {
+  for (const file of [process.argv[1] ?? 'package.json', 'package.json']) {
     try {
-      return JSON.parse(readFileSync(join(folder, 'node_modules', packageName, 'package.json'), 'utf8')).version;
+      const path = process.getBuiltinModule('node:module').findPackageJSON(packageName, resolve(file))!;
+      return JSON.parse(readFileSync(path, 'utf8')).version;
     } catch {
-      // The package is not in this folder.
+      // The package is not above this file.
     }
   }
   return undefined;
-}
-
-function withParents(path: string): string[] {
-  return dirname(path) === path ? [path] : [path, ...withParents(dirname(path))];
 }

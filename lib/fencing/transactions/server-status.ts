@@ -1,9 +1,10 @@
 import { hasCode, hasMessage } from '../database-errors.js';
-import { isInTransaction, SAVEPOINT_PROBE } from '../sql-claim.js';
 import type { SqlSession } from '../sql-session.js';
 
 /** A bit of the status that MySQL returns for a statement without rows. */
 const IN_TRANSACTION = 1;
+/** PostgreSQL has no transaction for a savepoint, or MySQL has not kept the savepoint. */
+const NO_TRANSACTION = ['25P01', '1305'];
 
 /** Asks the server whether the connection is still in a transaction, for a driver that doesn't say it. */
 export interface Probe {
@@ -19,29 +20,36 @@ export interface Probe {
 export function probeOf(session: SqlSession): Probe | undefined {
   if (session.dialect === 'postgres') return undefined;
   // In SQLite, a savepoint would begin a transaction.
-  if (session.dialect === 'sqlite') {
-    return probeByRefusal(session, 'BEGIN', (error) => hasMessage(error, 'within a transaction'));
-  }
+  if (session.dialect === 'sqlite')
+    return probeByRefusal(session, ['BEGIN'], 'inside', (error) => hasMessage(error, 'within a transaction'));
   // MySQL can't prepare a savepoint.
   if (session.preparesAll)
-    return probeByRefusal(session, 'SET TRANSACTION READ WRITE', (error) => hasCode(error, '1568'));
-  return { statements: SAVEPOINT_PROBE, isOpen: () => isInTransaction(session) };
+    return probeByRefusal(session, ['SET TRANSACTION READ WRITE'], 'inside', (error) => hasCode(error, '1568'));
+  return probeBySavepoint(session);
 }
 
-/** @param statement one that the server refuses only in a transaction */
-function probeByRefusal(session: SqlSession, statement: string, isRefusal: (error: unknown) => boolean): Probe {
-  return {
-    statements: [statement],
-    async isOpen() {
-      try {
-        await session.run(statement, [], false);
-        return false;
-      } catch (error) {
-        if (isRefusal(error)) return true;
-        throw error;
-      }
-    },
-  };
+export function probeBySavepoint(session: SqlSession): Probe {
+  const statements = ['SAVEPOINT fence_probe', 'RELEASE SAVEPOINT fence_probe'];
+  return probeByRefusal(session, statements, 'outside', (error) => hasCode(error, ...NO_TRANSACTION));
+}
+
+/** @param where the server refuses these statements only inside of a transaction, or only outside of one */
+function probeByRefusal(
+  session: SqlSession,
+  statements: readonly string[],
+  where: 'inside' | 'outside',
+  isRefusal: (error: unknown) => boolean,
+): Probe {
+  async function isOpen(): Promise<boolean> {
+    try {
+      for (const statement of statements) await session.run(statement, [], false);
+      return where === 'outside';
+    } catch (error) {
+      if (isRefusal(error)) return where === 'inside';
+      throw error;
+    }
+  }
+  return { statements, isOpen };
 }
 
 /** Whether a connection of pg or of SQLite is in a transaction. Undefined if its driver doesn't say it. */

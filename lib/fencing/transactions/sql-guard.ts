@@ -1,11 +1,12 @@
+import { isProxy } from 'node:util/types';
 import { hasCode, hasMessage, IN_FAILED_TRANSACTION } from '../database-errors.js';
 import type { Claim } from '../fence.js';
 import { claimInSql } from '../sql-claim.js';
-import { evaluate, type IdleTimeout } from '../sql-dialects.js';
+import { evaluate } from '../sql-dialects.js';
 import type { SqlSession } from '../sql-session.js';
 import type { Failure, Guard } from './database.js';
-import { keepAlive, SIGN_OF_LIFE, type IdleLimit } from './keep-alive.js';
-import type { PatchCheck } from './patch-check.js';
+import { idleTimeoutMsOf, keepAlive, SIGN_OF_LIFE } from './keep-alive.js';
+import { PatchCheck } from './patch-check.js';
 import { probeOf } from './server-status.js';
 import { ONLY_THE_GUARD_MAY_END, StatementGate } from './statement-gate.js';
 import { TransactionWatch } from './transaction-watch.js';
@@ -32,7 +33,7 @@ const CURSOR: Mark = {
   remove: `CLOSE ${MARK}`,
 };
 
-/** By the handle of the database, so that its server is asked only once. */
+/** By the pool or the handle of the database, so that its server is asked only once. */
 const postgresVersions = new WeakMap<object, string>();
 
 /** Returns the statement that marks a transaction of this database, if it is known to be PostgreSQL. */
@@ -40,51 +41,59 @@ export function knownMarkOf(handle: object): string | undefined {
   return postgresVersions.get(handle)?.startsWith('PostgreSQL') ? CURSOR.set : undefined;
 }
 
-/** What a library contributes to the guard of one transaction. */
+/** What a library contributes to the guard of a transaction. Each `tx` is an object of that library. */
 export interface SqlGuardOptions {
-  /** Sends the statements of the guard. */
-  readonly session: SqlSession;
-  /** Identifies the database for as long as the application uses it. */
-  readonly handle: object;
-  /** Routes the statements of the work through the gate, and returns what the work gets. */
-  connect(gate: StatementGate): object;
-  /** Set if `connect` patches private members. By the time of the mark, a statement must have passed the gate. */
-  readonly patches?: PatchCheck;
-  /** Sends the mark in the way of the work. Needed for that check if `session` bypasses the gate. */
-  readonly sessionOfWork?: (tx: object) => SqlSession;
+  /** Returns what sends the statements of the guard. */
+  readonly sessionOf: (tx: any) => SqlSession;
+  /** Set if private members are patched to route the work through the gate. The mark then tests that. */
+  readonly patched?: { readonly packageName: string; isReal(tx: any): boolean };
   /** Whether the last check has failed with this error because the work has called a method that ends the transaction. */
-  isEndedByWork?(error: unknown): boolean;
-  /** The library has sent `knownMarkOf` with its `BEGIN`. The last check then also commits, in the same query. */
-  readonly isMarked?: boolean;
-  /** The connection of the driver, which may have the status of the transaction. */
-  readonly connection?: unknown;
+  isEndedByWork?(tx: any, error: unknown): boolean;
   /** Whether the process can end if the server closes the connection. The transaction then gets no idle timeout. */
-  readonly crashesOnDisconnect?: boolean;
+  crashesOnDisconnect?(tx: any): boolean;
 }
+
+/**
+ * For a transaction that the guard need not mark.
+ * - `begin`: the library has sent `knownMarkOf` with its `BEGIN`. The last check then also commits, in the same query.
+ * - `library`: the library sets and removes a savepoint around the work.
+ */
+export type MarkedBy = 'begin' | 'library';
 
 /** Guards a transaction in an SQL database. */
 export class SqlGuard implements Guard {
-  readonly driverConnection: unknown;
   readonly tx: object;
-  protected readonly gate: StatementGate;
+  readonly source: object;
+  readonly #session: SqlSession;
+  readonly #gate: StatementGate;
   #mark: Mark | undefined;
   #stopKeepAlive: (() => Promise<void>) | undefined;
 
-  constructor(private readonly options: SqlGuardOptions) {
-    this.gate = new StatementGate(options.session.dialect, probeOf(options.session));
-    this.driverConnection = options.connection;
-    this.gate.watch(options.connection);
-    this.tx = options.connect(this.gate);
+  /** @param handle identifies the database for as long as the application uses it */
+  constructor(
+    private readonly original: object,
+    private readonly handle: object,
+    private readonly options: SqlGuardOptions,
+    route: (gate: StatementGate) => object,
+    private readonly markedBy?: MarkedBy,
+  ) {
+    const { patched } = options;
+    const patches = patched && new PatchCheck(patched.packageName, patched.isReal(original));
+    this.#session = options.sessionOf(original);
+    this.#gate = new StatementGate(this.#session.dialect, probeOf(this.#session), patches);
+    this.tx = route(this.#gate);
+    // Nothing is recognized through a Proxy, such as the handle of a connection of pg.
+    this.source = isProxy(this.tx) ? original : this.tx;
   }
 
   createWatch(): TransactionWatch {
-    const watch = new TransactionWatch(() => this.options.session);
-    this.gate.reportTo(watch);
+    const watch = new TransactionWatch(() => this.#session);
+    this.#gate.reportTo(watch);
     return watch;
   }
 
   async identify(): Promise<string | undefined> {
-    const { session } = this.options;
+    const session = this.#session;
     if (session.dialect === 'sqlite') return undefined;
     const expression =
       session.dialect === 'postgres'
@@ -93,67 +102,65 @@ export class SqlGuard implements Guard {
     return String(await evaluate(session, expression));
   }
 
-  async claim(claim: Claim, idleLimit?: IdleLimit): Promise<void> {
+  async claim(claim: Claim, isFirst: boolean): Promise<void> {
     // The claim of a nested call must not run after a rollback either.
-    this.gate.check();
-    await claimInSql(this.options.session, claim, idleLimit && (await this.#toIdleTimeout(idleLimit)));
+    this.#gate.check();
+    // From the first claim on, the transaction blocks later holders.
+    const idleMs = isFirst && (await this.#canLimitIdleTime()) ? idleTimeoutMsOf(claim) : undefined;
+    const hasSetTimeout = await claimInSql(this.#session, claim, idleMs);
+    if (idleMs && hasSetTimeout) this.#stopKeepAlive = keepAlive(idleMs, claim, () => this.#showLife());
+    if (isFirst) await this.#setMark();
   }
 
-  async mark(): Promise<void> {
-    if (this.options.isMarked) return void (this.#mark = CURSOR);
-    await this.setMark();
+  async #setMark(): Promise<void> {
+    const { patches } = this.#gate;
+    if (this.markedBy === 'begin') this.#mark = CURSOR;
+    if (!this.markedBy) {
+      this.#mark = (await this.#postgresVersion()) ? CURSOR : SAVEPOINT;
+      // The session of the guard can bypass the gate, so the mark takes the way of the work.
+      await (patches.isReal ? this.options.sessionOf(this.tx) : this.#session).run(this.#mark.set, [], false);
+    }
     // This checks the main patch by its effect, whichever member the driver uses.
-    this.options.patches?.require(this.gate.hasSeenStatement);
-  }
-
-  protected async setMark(): Promise<void> {
-    const { session, patches, sessionOfWork } = this.options;
-    this.#mark = (await this.#postgresVersion()) ? CURSOR : SAVEPOINT;
-    await (patches?.isReal && sessionOfWork ? sessionOfWork(this.tx) : session).run(this.#mark.set, [], false);
+    patches.require(this.#gate.hasSeenStatement);
   }
 
   async close(isWork: () => boolean): Promise<void> {
-    await Promise.all([this.gate.close(isWork, this.#mark?.remove), this.#stopKeepAlive?.()]);
+    await Promise.all([this.#gate.close(isWork, this.#mark?.remove), this.#stopKeepAlive?.()]);
   }
 
   async verify(mayCommit: boolean): Promise<Failure | undefined> {
-    const { failure, lastError } = this.gate;
+    const { failure, lastError } = this.#gate;
+    if (failure?.reason === 'disconnected') throw failure.cause;
     if (failure || !this.#mark) return failure;
     try {
       // After a failed statement, PostgreSQL skips the rest of the query.
-      const commit = this.options.isMarked && mayCommit ? '; COMMIT' : '';
-      await this.options.session.run(`${this.#mark.remove}${commit}`, [], false);
+      const commit = this.markedBy === 'begin' && mayCommit ? '; COMMIT' : '';
+      await this.#session.run(`${this.#mark.remove}${commit}`, [], false);
       return undefined;
     } catch (cause) {
       if (hasCode(cause, IN_FAILED_TRANSACTION)) return { reason: 'rolled-back', cause: lastError ?? cause };
-      if (isMissingMark(cause) || this.options.isEndedByWork?.(cause)) return { reason: 'ended', cause };
+      if (isMissingMark(cause) || this.options.isEndedByWork?.(this.original, cause)) return { reason: 'ended', cause };
       // After a timeout or a lost connection, the commit of the library would have failed in the same way.
       throw cause;
     }
   }
 
-  hasCaused(error: unknown): boolean {
-    return hasMessage(error, ONLY_THE_GUARD_MAY_END);
-  }
-
-  async #toIdleTimeout(limit: IdleLimit): Promise<IdleTimeout | undefined> {
-    if (this.options.crashesOnDisconnect) return undefined;
+  async #canLimitIdleTime(): Promise<boolean> {
+    if (this.options.crashesOnDisconnect?.(this.original)) return false;
     const version = await this.#postgresVersion();
     // PGlite runs inside of the process, and has only one session.
-    if (!version || /wasm|emscripten/i.test(version)) return undefined;
-    return { ms: limit.timeoutMs, onSet: () => void (this.#stopKeepAlive = keepAlive(limit, () => this.#showLife())) };
+    return version !== undefined && !/wasm|emscripten/i.test(version);
   }
 
   async #showLife(): Promise<void> {
-    if (this.gate.isIdle && !this.gate.failure) await this.options.session.run(SIGN_OF_LIFE, [], false);
+    if (this.#gate.isIdle && !this.#gate.failure) await this.#session.run(SIGN_OF_LIFE, [], false);
   }
 
   /** Undefined for other servers, also if they use the protocol of PostgreSQL. They have other cursors and settings. */
   async #postgresVersion(): Promise<string | undefined> {
-    const { session, handle } = this.options;
-    if (session.dialect !== 'postgres') return undefined;
-    const version = postgresVersions.get(handle) ?? String(await evaluate(session, 'version()'));
-    postgresVersions.set(handle, version);
+    if (this.#session.dialect !== 'postgres') return undefined;
+    const version = postgresVersions.get(this.handle) ?? String(await evaluate(this.#session, 'version()'));
+    postgresVersions.set(this.handle, version);
     return version.startsWith('PostgreSQL') ? version : undefined;
   }
 }

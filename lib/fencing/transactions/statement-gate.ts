@@ -4,7 +4,8 @@ import { LockOptionsError } from '../../common/errors.js';
 import { hasCode, IN_FAILED_TRANSACTION, ROLLBACKS } from '../database-errors.js';
 import type { SqlDialect } from '../sql-session.js';
 import type { Failure } from './database.js';
-import type { Interceptor } from './interceptors.js';
+import { before, replacingTransaction, type Interceptor } from './interceptors.js';
+import { PatchCheck } from './patch-check.js';
 import { statusOfConnection, statusOfResult, type Probe } from './server-status.js';
 import { kindOf, textOf, type StatementKind } from './statement-kinds.js';
 import type { TransactionWatch } from './transaction-watch.js';
@@ -23,7 +24,7 @@ const turns = new AsyncLocalStorage<object>();
  */
 export class StatementGate {
   /** Set once the transaction must not continue. Each further statement fails with its cause. */
-  failure: Failure | undefined;
+  failure: Failure | { readonly reason: 'disconnected'; readonly cause: unknown } | undefined;
   /** The error of the last failed statement, if the library shows it. PostgreSQL doesn't repeat it for later ones. */
   lastError: unknown;
   #hasSeenStatement = false;
@@ -41,6 +42,7 @@ export class StatementGate {
   constructor(
     readonly dialect: SqlDialect,
     private readonly probe?: Probe,
+    readonly patches = new PatchCheck('', false),
   ) {}
 
   get isClosed(): boolean {
@@ -66,17 +68,22 @@ export class StatementGate {
     watch.statementsAreShown();
   }
 
-  /** For a nested transaction that the library begins and ends with statements of its own. */
-  async runSavepoint(run: () => unknown): Promise<unknown> {
-    this.check();
-    // A watch that begins inside of the savepoint has no other work.
-    const undo = this.#watch?.savepointBegun() ?? (() => this.#watch?.rolledBackTo(undefined));
-    try {
-      return await run();
-    } catch (error) {
-      undo();
-      throw error;
-    }
+  /**
+   * For a method with which the library begins and ends a nested transaction, in statements of its own.
+   * @param route returns what the callback gets
+   */
+  savepoint(route: (nested: any) => object): Interceptor {
+    return async (call, args) => {
+      this.check();
+      // A watch that begins inside of the savepoint has no other work.
+      const undo = this.#watch?.savepointBegun() ?? (() => this.#watch?.rolledBackTo(undefined));
+      try {
+        return await replacingTransaction(route)(call, args);
+      } catch (error) {
+        undo();
+        throw error;
+      }
+    };
   }
 
   /**
@@ -127,10 +134,7 @@ export class StatementGate {
   }
 
   /** For a method that takes a statement, and throws its errors. */
-  readonly synchronous: Interceptor = (call, args) => {
-    this.check(args[0]);
-    return call(args);
-  };
+  readonly synchronous: Interceptor = before((statement) => this.check(statement));
 
   /** For a method that takes a statement, and returns a promise or calls its last argument. */
   readonly asynchronous: Interceptor = (call, args) =>

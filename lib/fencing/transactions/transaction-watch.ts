@@ -1,3 +1,4 @@
+import { isPromise } from 'node:util/types';
 import { waitAtMost } from '../../common/promises.js';
 import { systemRuntime } from '../../common/runtime.js';
 import { Keeper, type ObservedKeeper, type Snapshot, type Use } from '../../locks/units/keeper.js';
@@ -5,8 +6,9 @@ import { scopesOf } from '../../locks/units/lock-scope.js';
 import { hasCode, IN_FAILED_TRANSACTION, ROLLBACKS } from '../database-errors.js';
 import { read } from '../sql-dialects.js';
 import type { SqlDialect, SqlSession } from '../sql-session.js';
+import { after, before, type Interceptor } from './interceptors.js';
 import { probeOf } from './server-status.js';
-import { kindOf, splitStatements } from './statement-kinds.js';
+import { kindOf, splitStatements, textOf } from './statement-kinds.js';
 
 /** A transaction of any database library. */
 export type ObservedTransaction = ObservedKeeper<TransactionWatch>;
@@ -92,17 +94,43 @@ export class TransactionWatch extends Keeper implements Snapshot {
     this.#level ??= level;
   }
 
-  /** @throws LockOptionsError if the running work must not use the transaction */
-  used(): void {
-    for (const { snapshotCheck } of scopesOf()) snapshotCheck?.used(this);
-    if (this.#uses !== undefined) this.#uses++;
+  /** For a method that uses the transaction without showing a statement. Throws like `noteStatement`. */
+  readonly use: Interceptor = before(() => this.#used());
+
+  /** For a method that gets each statement as its first argument, and returns a promise or calls its last argument. */
+  readStatements(): Interceptor {
+    this.statementsAreShown();
+    return (call, args) => {
+      const end = this.noteStatement(textOf(args[0]));
+      const react = (hasSucceeded: boolean, error?: unknown): unknown =>
+        end ? this.end(hasSucceeded && end === 'commit') : hasSucceeded || this.noteError(error);
+      const callback = args.at(-1);
+      function answer(this: unknown, ...results: unknown[]): unknown {
+        void react(!results[0], results[0]);
+        return callback.apply(this, results);
+      }
+      if (typeof callback === 'function') return call([...args.slice(0, -1), answer]);
+      const send = (): unknown => {
+        const result: unknown = call(args);
+        return isPromise(result) ? after(result, react) : result;
+      };
+      return end === 'commit' ? this.checkAndCommit(send) : send();
+    };
+  }
+
+  /** For a method that ends the transaction, and returns a promise. */
+  ending(commits: boolean, isEnd = (): boolean => true): Interceptor {
+    return (call, args) => after(call(args), (hasSucceeded) => isEnd() && this.end(commits && hasSucceeded));
   }
 
   written(): void {
     this.#writes++;
   }
 
-  /** Call this before the text is sent. Returns how it ends the transaction. Throws like `used`. */
+  /**
+   * Call this before the text is sent. Returns how it ends the transaction.
+   * @throws LockOptionsError if the running work must not use the transaction
+   */
   noteStatement(sql: string): 'commit' | 'rollback' | undefined {
     const dialect = this.#session?.dialect ?? 'postgres';
     const statements = splitStatements(sql, dialect).filter((statement) => !this.#noteSavepoint(statement));
@@ -112,7 +140,7 @@ export class TransactionWatch extends Keeper implements Snapshot {
     if (kind === 'ending' && (this.#session || statements.length === 1))
       return statements.some((statement) => ROLLBACK.test(statement)) ? 'rollback' : 'commit';
     if (kind === 'unknown') this.#doubt();
-    this.used();
+    this.#used();
     if (statements.some((statement) => WRITE.test(statement))) this.written();
     return undefined;
   }
@@ -128,14 +156,16 @@ export class TransactionWatch extends Keeper implements Snapshot {
 
   /**
    * If the application catches an error, its library can report a commit although the server has rolled back. So this
-   * asks the server, but only if a marker waits for the commit. Undefined if it needs no request. Never rejects.
+   * asks the server first, but only if a marker waits for the commit. Otherwise, it calls `commit` at once.
    */
-  checkBeforeCommit(): Promise<unknown> | undefined {
+  checkAndCommit(commit: () => unknown): unknown {
     const session = this.#session;
     const canHide = session?.dialect === 'postgres' || (session?.dialect === 'mysql' && this.#status === 'doubtful');
-    if (!canHide || this.isVerified || this.workCount === 0) return undefined;
+    if (!canHide || this.isVerified || this.workCount === 0) return commit();
     this.verified();
-    return canCommit(session).then((can) => can || this.end(false));
+    return canCommit(session)
+      .then((can) => can || this.end(false))
+      .then(commit);
   }
 
   /** For a savepoint whose statements are not seen. Returns the function to call at its rollback. */
@@ -153,6 +183,11 @@ export class TransactionWatch extends Keeper implements Snapshot {
     const index = this.#indexOf(name);
     this.undoWorkAfter(this.#savepoints[index]?.workCount ?? 0);
     this.#savepoints.length = index + 1;
+  }
+
+  #used(): void {
+    for (const { snapshotCheck } of scopesOf()) snapshotCheck?.used(this);
+    if (this.#uses !== undefined) this.#uses++;
   }
 
   #indexOf(name: unknown): number {

@@ -1,14 +1,12 @@
-import { isPromise } from 'node:util/types';
 import { runAsTransactionOwner } from '../../locks/units/handles.js';
 import { scopesOf } from '../../locks/units/lock-scope.js';
-import { intercept, type Interceptor, type Interceptors } from './interceptors.js';
-import { textOf } from './statement-kinds.js';
+import { after, intercept, type Interceptors } from './interceptors.js';
 import type { ObservedTransaction, TransactionWatch } from './transaction-watch.js';
 
 // The parts from which each library builds the watch of a transaction. See docs/design/assumptions.md#open-transactions.
 
 /** A transaction whose library shows neither its state nor its end. */
-export const UNSEEN: ObservedTransaction = { state: () => 'unknown' };
+export const UNSEEN: ObservedTransaction = { isOpen: () => true };
 
 /** The isolation level with which a provider has begun a transaction, by the object of that transaction. */
 export const isolationLevels = new WeakMap<object, unknown>();
@@ -37,60 +35,6 @@ export function interceptUntilEnd(
   return watch;
 }
 
-/** Delays a result until `react` has ended, so that the keys are free when the caller learns of its commit. */
-export function after<T>(
-  result: PromiseLike<T>,
-  react: (hasSucceeded: boolean, error?: unknown) => unknown,
-): Promise<T> {
-  return Promise.resolve(result).then(
-    async (value) => {
-      await react(true);
-      return value;
-    },
-    async (error: unknown) => {
-      await react(false, error);
-      throw error;
-    },
-  );
-}
-
-/** For a method that gets each statement as its first argument, and returns a promise or calls its last argument. */
-export function readStatements(watch: TransactionWatch): Interceptor {
-  watch.statementsAreShown();
-  return (call, args) => {
-    const end = watch.noteStatement(textOf(args[0]));
-    const react = (hasSucceeded: boolean, error?: unknown): unknown =>
-      end ? watch.end(hasSucceeded && end === 'commit') : hasSucceeded || watch.noteError(error);
-    const callback = args.at(-1);
-    function answer(this: unknown, ...results: unknown[]): unknown {
-      void react(!results[0], results[0]);
-      return callback.apply(this, results);
-    }
-    if (typeof callback === 'function') return call([...args.slice(0, -1), answer]);
-    const send = (): unknown => {
-      const result: unknown = call(args);
-      return isPromise(result) ? after(result, react) : result;
-    };
-    return end === 'commit' ? checkAndCommit(watch, send) : send();
-  };
-}
-
-export function checkAndCommit(watch: TransactionWatch, commit: () => unknown): unknown {
-  return watch.checkBeforeCommit()?.then(commit) ?? commit();
-}
-
-/** For a method that ends the transaction, and returns a promise. */
-export function endsWith(watch: TransactionWatch, commits: boolean, isEnd = (): boolean => true): Interceptor {
-  return (call, args) => after(call(args), (hasSucceeded) => isEnd() && watch.end(commits && hasSucceeded));
-}
-
-export function before(listener: (...args: any[]) => unknown): Interceptor {
-  return (call, args) => {
-    listener(...args);
-    return call(args);
-  };
-}
-
 /** For a method that runs a callback in a new transaction. */
 export function asOwner<T>(call: (args: any[]) => T, args: any[]): T {
   return runAsTransactionOwner(() => call(args));
@@ -110,7 +54,7 @@ const providedWatches = new WeakMap<object, TransactionWatch>();
 
 export function readProvided(tx: object): ObservedTransaction | undefined {
   const watch = providedWatches.get(tx);
-  return watch && { state: () => (watch.isOpen ? 'open' : 'ended'), watch: () => watch };
+  return watch && { isOpen: () => watch.isOpen, watch: () => watch };
 }
 
 /**
@@ -137,7 +81,9 @@ export function watchPromise(
   };
   // A synchronous transaction must get its result at once.
   const check = (result: any): unknown =>
-    outer || typeof result?.then !== 'function' ? result : after(result, (can) => can && watch?.checkBeforeCommit());
+    outer || typeof result?.then !== 'function'
+      ? result
+      : after(result, (can) => can && watch?.checkAndCommit(() => undefined));
   const result = runAsTransactionOwner(() => run(register, check));
   return after(outerTx ? result : noteCommit(result), (hasSucceeded) =>
     outer ? hasSucceeded || undo?.() : watch?.end(hasSucceeded),

@@ -16,8 +16,8 @@ export interface Snapshot {
 
 /** A keeper of another package, such as a transaction. Watching it has a cost, so only a call for a lock does that. */
 export interface ObservedKeeper<Watch extends Keeper = Keeper> {
-  /** `unknown` if its package doesn't say it, or uses the same object for later keepers. */
-  readonly state: () => 'open' | 'ended' | 'unknown';
+  /** Also true if its package doesn't say it, or has used the same object for a later keeper. */
+  readonly isOpen: () => boolean;
   /** Returns the same keeper for all objects that lead to it. Missing if nothing shows its end. */
   readonly watch?: (() => Promise<Watch | undefined> | Watch | undefined) | undefined;
   /** Set if an exclusive lock must last until its end. Returns the error for such a call, if `watch` is missing or throws. */
@@ -91,7 +91,7 @@ export class Keeper {
 /** An error of another package must not fail a call, or end the process in a timer. */
 export function isOpen(keeper: ObservedKeeper): boolean {
   try {
-    return keeper.state() !== 'ended';
+    return keeper.isOpen();
   } catch {
     return false;
   }

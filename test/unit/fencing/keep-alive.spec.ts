@@ -4,21 +4,20 @@ import { claimInSql } from '../../../lib/fencing/sql-claim.js';
 import { keepAlive } from '../../../lib/fencing/transactions/keep-alive.js';
 import { eventually } from '../../support/eventually.js';
 
+const claim = toClaim({ resource: 'a', token: 7 });
+
 describe('The signs of life of a transaction with a bare token', () => {
   it.each([
-    [1, '30s'],
-    [0, null],
-  ])('begin %i times if the claim returns the timeout %j in an array, as with Bun.SQL', async (times, timeout) => {
-    const onSet = jest.fn();
-    const claim = toClaim({ resource: 'a', token: 7 });
-    await claimInSql({ dialect: 'postgres', run: () => [[7, timeout]] }, claim, { ms: 30_000, onSet });
-    expect(onSet).toHaveBeenCalledTimes(times);
+    [true, '30s'],
+    [false, null],
+  ])('begin (%s) if the claim returns the timeout %j in an array, as with Bun.SQL', async (isSet, timeout) => {
+    expect(await claimInSql({ dialect: 'postgres', run: () => [[7, timeout]] }, claim, 30_000)).toBe(isSet);
   });
 
   it('continue until the transaction ends, and no longer', async () => {
     const [ended, running] = [jest.fn(async () => undefined), jest.fn(async () => undefined)];
-    await keepAlive({ timeoutMs: 3, lock: undefined }, ended)();
-    const stop = keepAlive({ timeoutMs: 3, lock: undefined }, running);
+    await keepAlive(3, claim, ended)();
+    const stop = keepAlive(3, claim, running);
     await eventually(() => expect(running.mock.calls.length).toBeGreaterThan(2)).finally(stop);
     expect(ended).not.toHaveBeenCalled();
   });

@@ -1,7 +1,7 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { AsyncResource } from 'node:async_hooks';
 import { toClaim } from '../../../lib/fencing/fence.js';
-import type { SqlDialect } from '../../../lib/fencing/sql-session.js';
+import type { SqlDialect, SqlSession } from '../../../lib/fencing/sql-session.js';
 import { createHandle, forMethods, intercept } from '../../../lib/fencing/transactions/interceptors.js';
 import { SqlGuard } from '../../../lib/fencing/transactions/sql-guard.js';
 import { ONLY_THE_GUARD_MAY_END, StatementGate } from '../../../lib/fencing/transactions/statement-gate.js';
@@ -9,6 +9,14 @@ import { kindOf } from '../../../lib/fencing/transactions/statement-kinds.js';
 import { deferred } from '../../integration/nest/deferred.js';
 
 const endsTransaction = (sql: string, dialect: SqlDialect): boolean => kindOf(sql, dialect) === 'ending';
+
+const claim = toClaim({ resource: 'a', token: 1 });
+/** Answers the statements of a guard. */
+const ROWS = [{ value: 'PostgreSQL 18', token: 1 }];
+
+function guardOf(session: SqlSession, route: (gate: StatementGate) => object, isEndedByWork = false): SqlGuard {
+  return new SqlGuard({}, {}, { sessionOf: () => session, isEndedByWork: () => isEndedByWork }, route);
+}
 
 describe('The gate for the statements of the work', () => {
   it.each(['commit', ' ROLLBACK WORK;', '-- why\n/* a\nb */ END', 'abort', 'ROLLBACK; UPDATE a SET b = 1 -- to do'])(
@@ -130,16 +138,12 @@ describe('The gate for the statements of the work', () => {
   });
 
   it('passes the last check of the guard, also if the library sends it in the async context of the work', async () => {
-    const client = { query: async (_sql: string) => [{ value: 'PostgreSQL' }] };
-    const guard = new SqlGuard({
-      session: { dialect: 'postgres', run: (sql) => client.query(sql) },
-      handle: client,
-      connect(gate) {
-        intercept(client, { query: gate.shared(gate.asynchronous) });
-        return client;
-      },
+    const client = { query: async (_sql: string) => ROWS };
+    const guard = guardOf({ dialect: 'postgres', run: (sql) => client.query(sql) }, (gate) => {
+      intercept(client, { query: gate.shared(gate.asynchronous) });
+      return client;
     });
-    await guard.mark();
+    await guard.claim(claim, true);
     await guard.close(() => true);
     await expect(client.query('SELECT 1')).rejects.toThrow('after the end of its work');
     expect(await guard.verify(true)).toBeUndefined();
@@ -258,15 +262,14 @@ describe('The guard of an SQL transaction', () => {
     const run = async (sql: string): Promise<unknown> => {
       sent.push(sql);
       if (error && /^(CLOSE|RELEASE)/.test(sql)) throw error;
-      return [{ value: 'PostgreSQL 18' }];
+      return ROWS;
     };
-    const options = { session: { dialect, run }, handle: {}, isEndedByWork: () => isEndedByWork };
-    return [new SqlGuard({ ...options, connect: (gate) => gate }), sent];
+    return [guardOf({ dialect, run }, (gate) => gate, isEndedByWork), sent];
   }
 
   it('lets nothing commit if it cannot remove its mark', async () => {
     const verify = async ([guard]: [SqlGuard, string[]]): Promise<unknown> =>
-      guard.mark().then(() => guard.verify(true));
+      guard.claim(claim, true).then(() => guard.verify(true));
     expect(await verify(createGuard('sqlite', new Error('no such savepoint')))).toMatchObject({ reason: 'ended' });
     expect(await verify(createGuard('sqlite', lost, true))).toMatchObject({ reason: 'ended' });
     await expect(verify(createGuard('sqlite', lost))).rejects.toBe(lost);
@@ -274,7 +277,7 @@ describe('The guard of an SQL transaction', () => {
 
   it('marks with a cursor on PostgreSQL, which makes a hidden COMMIT fail', async () => {
     const [guard, sent] = createGuard('postgres');
-    await guard.mark();
+    await guard.claim(claim, true);
     expect(sent.at(-1)).toContain('CURSOR WITH HOLD');
   });
 
@@ -285,7 +288,7 @@ describe('The guard of an SQL transaction', () => {
     const run = async (sql: string): Promise<void> => {
       if (sql === 'BEGIN' && error) throw error;
     };
-    const gate = new SqlGuard({ session: { dialect: 'sqlite', run }, handle: {}, connect: (given) => given }).tx;
+    const gate = guardOf({ dialect: 'sqlite', run }, (given) => given).tx;
     const send = (result: () => unknown) => (gate as StatementGate).send('INSERT OR ROLLBACK', result);
     await send(() => Promise.reject(new Error('duplicate'))).catch(String);
     await expect(send(() => 'sent')).rejects.toThrow(message);
@@ -295,7 +298,7 @@ describe('The guard of an SQL transaction', () => {
     const [guard, sent] = createGuard('sqlite');
     await guard.identify();
     expect(() => (guard.tx as StatementGate).check('ROLLBACK')).toThrow(ONLY_THE_GUARD_MAY_END);
-    await expect(guard.claim(toClaim({ resource: 'a', token: 1 }))).rejects.toThrow(ONLY_THE_GUARD_MAY_END);
+    await expect(guard.claim(claim, false)).rejects.toThrow(ONLY_THE_GUARD_MAY_END);
     expect(sent).toEqual([]);
   });
 });

@@ -3,7 +3,7 @@ import { EventEmitter } from 'node:events';
 import { setImmediate } from 'node:timers/promises';
 import { readTransaction } from '../../../lib/fencing/observed-transactions.js';
 import { TransactionWatch } from '../../../lib/fencing/transactions/transaction-watch.js';
-import { readProvided, readStatements, watchPromise } from '../../../lib/fencing/transactions/watching.js';
+import { readProvided, watchPromise } from '../../../lib/fencing/transactions/watching.js';
 import { deferred } from '../../integration/nest/deferred.js';
 import { FakeTransaction } from '../../integration/nest/fake-transaction.js';
 
@@ -242,7 +242,7 @@ describe('A transaction of Knex', () => {
   ])('is %s when %s', async (state, _end, end) => expect(await stateAfter(createTrx(), end)).toBe(state));
 
   it('is open for a savepoint that has ended', () => {
-    expect(readTransaction({ ...createTrx(createTrx()), isCompleted: () => true })!.state()).toBe('open');
+    expect(readTransaction({ ...createTrx(createTrx()), isCompleted: () => true })!.isOpen()).toBe(true);
   });
 });
 
@@ -280,8 +280,8 @@ describe('A transaction of Sequelize', () => {
 
   it('has ended when it is finished, but not when its savepoint is', () => {
     const finished = (parent?: Transaction) => Object.assign(new Transaction(parent), { finished: 'commit' });
-    expect(readTransaction(finished())!.state()).toBe('ended');
-    expect(readTransaction(finished(new Transaction()))!.state()).toBe('unknown');
+    expect(readTransaction(finished())!.isOpen()).toBe(false);
+    expect(readTransaction(finished(new Transaction()))!.isOpen()).toBe(true);
   });
 
   it('counts each statement as a use, because a SELECT can write too', async () => {
@@ -394,9 +394,9 @@ describe('A savepoint that a provider begins', () => {
       const before = register(tx).workEnded();
       await watchPromise(async (inner) => inner({}), begin, tx);
       await expect(watchPromise(fail, begin, tx)).rejects.toBe(FAILURE);
-      return [readProvided(tx)!.state(), before.isUndone];
+      return [readProvided(tx)!.isOpen(), before.isUndone];
     };
-    expect(await watchPromise(run, begin)).toEqual(['open', false]);
+    expect(await watchPromise(run, begin)).toEqual([true, false]);
   });
 });
 
@@ -419,7 +419,7 @@ describe('A failed statement on MySQL', () => {
   it.each(errors)('leaves it %s with the code %i in a callback', (state, errno) => {
     const watch = new TransactionWatch(() => ({ dialect: 'mysql', run: succeed }));
     const received: unknown[] = [];
-    readStatements(watch)(([, callback]) => callback({ errno }), ['UPDATE', (error: unknown) => received.push(error)]);
+    watch.readStatements()(([, callback]) => callback({ errno }), ['UPDATE', (error: unknown) => received.push(error)]);
     expect([stateOf(watch), received]).toEqual([state, [{ errno }]]);
   });
 });

@@ -31,7 +31,7 @@ afterEach(() => void jest.useRealTimers());
 
 function createGuard(steps: Partial<Guard> = {}): Guard {
   const nothing = async (): Promise<undefined> => undefined;
-  const guard = { identify: nothing, claim: nothing, close: nothing, verify: nothing, hasCaused: () => false };
+  const guard = { identify: nothing, claim: nothing, close: nothing, verify: nothing };
   return { tx: {}, ...guard, ...steps };
 }
 
@@ -52,7 +52,8 @@ function toDatabase(handle: object, steps?: Partial<Guard>): Database {
 /** Makes `db` the main object of a library that only logs its transactions. */
 function createDb(database: Partial<Database> = {}, steps?: Partial<Guard>, db: object = {}): object {
   registerMock(db, db, () => undefined);
-  mockedLibrary(db)!.open = () => ({ ...toDatabase(db, steps), ...database });
+  // A fork in these tests is a `Database` already.
+  mockedLibrary(db)!.open = (given) => (given === db ? { ...toDatabase(db, steps), ...database } : given);
   return db;
 }
 
@@ -96,7 +97,7 @@ describe('A guarded transaction', () => {
   });
 
   it('fails with the reason that the guard has found', async () => {
-    const db = createDb({}, { verify: async () => ({ reason: 'rolled-back' }), hasCaused: () => true });
+    const db = createDb({}, { verify: async () => ({ reason: 'rolled-back' }) });
     await expect(guarded(db)).rejects.toMatchObject({ reason: 'rolled-back' });
   });
 
@@ -133,12 +134,12 @@ describe('A guarded transaction', () => {
   });
 
   it('awaits what the library would await', async () => {
-    const db = createDb({}, { toAwaited: (result) => Promise.all(result as Promise<unknown>[]) });
+    const db = createDb({ toAwaited: (result) => Promise.all(result as Promise<unknown>[]) });
     expect(await guarded(db, () => [Promise.resolve(1)])).toEqual([1]);
   });
 
   it('sends held back writes after all joined calls, unless one has failed', async () => {
-    const db = createDb({}, { flush: async () => void log.push('flush') });
+    const db = createDb({ flush: async () => void log.push('flush') });
     const later = (work: () => unknown) => () =>
       void guarded(db, () => setImmediate().then(work)).catch(() => undefined);
     await guarded(db, later(later(() => log.push('joined'))));

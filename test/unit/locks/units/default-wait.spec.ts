@@ -19,7 +19,7 @@ const inBullMqJob = (work: Work) => runQueueJob(work, {});
 
 function inTransaction(work: Work): Promise<unknown> {
   const keeper = new Keeper();
-  const unit = { isOpen: true, keeper: { state: () => 'open' as const, watch: () => keeper } };
+  const unit = { isOpen: true, keeper: { isOpen: () => true, watch: () => keeper } };
   return runInUnit(unit, work).finally(() => keeper.end(true));
 }
 

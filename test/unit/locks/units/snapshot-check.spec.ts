@@ -81,7 +81,7 @@ describe('A call in a transaction that reads from a snapshot', () => {
   it('is refused before its work if nothing shows the statements', async () => {
     const { locks } = start();
     const [watch, work] = [new TransactionWatch(undefined, 'RepeatableRead'), jest.fn()];
-    locks.context.keepers.searchWith(() => [{ state: () => 'open', watch: () => watch }]);
+    locks.context.keepers.searchWith(() => [{ isOpen: () => true, watch: () => watch }]);
     await expect(locks.withLock('number', work)).rejects.toThrow(REFUSAL);
     expect(work).not.toHaveBeenCalled();
   });
@@ -158,7 +158,7 @@ it.each([
 ])('A call in a transaction is refused before its work if the watch %s', async (_what, watch) => {
   const { locks } = manualLocks();
   const work = jest.fn();
-  locks.context.keepers.searchWith(() => [requireEnd({ state: () => 'open', watch })]);
+  locks.context.keepers.searchWith(() => [requireEnd({ isOpen: () => true, watch })]);
   await expect(locks.withLock('number', work)).rejects.toThrow("doesn't show the end of that transaction");
   expect([work.mock.calls, await locks.isLocked('number')]).toEqual([[], false]);
 });

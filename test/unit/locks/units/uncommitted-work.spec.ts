@@ -274,7 +274,7 @@ describe('The end of a transaction', () => {
 
   it('is not awaited if its library throws when it is asked for the state', async () => {
     const { locks } = start();
-    const broken = { state: () => JSON.parse('no state'), watch: () => new TransactionWatch() };
+    const broken = { isOpen: () => JSON.parse('no state'), watch: () => new TransactionWatch() };
     locks.context.keepers.searchWith(() => [broken]);
     expect([await locks.withLock('a', ran), await locks.isLocked('a')]).toEqual(['ran', false]);
   });

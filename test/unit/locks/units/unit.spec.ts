@@ -5,7 +5,7 @@ import { currentUnits, enterUnit, findUnit, runInUnit } from '../../../../lib/lo
 
 class Job {
   isOpen = true;
-  readonly keeper = { state: () => 'open' as const };
+  readonly keeper = { isOpen: () => true };
 }
 class Listener {
   isOpen = true;
