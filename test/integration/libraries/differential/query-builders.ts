@@ -142,6 +142,15 @@ export const drizzle: Subject<DrizzleClient> = {
         for (const id of [1, 2]) await update.execute({ id });
         return [await tx.query.account.findMany({ orderBy: account.id }), await tx.$count(account)];
       }),
+    'a left join without a match': ({ client: { account, orm }, transaction }) =>
+      transaction((tx) => {
+        const other = orm.aliasedTable(account, 'other');
+        return tx
+          .select()
+          .from(account)
+          .leftJoin(other, orm.sql`1 = 0`)
+          .orderBy(account.id);
+      }),
     '`rollback()`': ({ client: { account }, transaction }) =>
       transaction(async (tx) => {
         await tx.update(account).set({ balance: 0 });
