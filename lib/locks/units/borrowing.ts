@@ -1,16 +1,15 @@
 import { msUntil } from '../../common/deadline.js';
 import { LockBusyError, LockDoneError, LockReentryError } from '../../common/errors.js';
 import { parallelOption } from '../../common/lock-key.js';
-import { pause } from '../../common/promises.js';
 import type { Keys } from '../acquiring/acquirer.js';
-import type { HeldLock, HolderRelease } from '../holding/held-lock.js';
+import type { HeldLock } from '../holding/held-lock.js';
 import type { LockSettings } from '../lock.options.js';
 import type { TaskGroup } from '../shutdown/task-group.js';
 import { findAwaitingKeepers } from './awaiting.js';
-import { borrowLock } from './borrowed-lock.js';
 import type { Keeper, Snapshot } from './keeper.js';
 import type { Keepers } from './keepers.js';
 import type { KeptKeys } from './kept-keys.js';
+import { Loan } from './loan.js';
 import { SnapshotCheck } from './snapshot-check.js';
 import { currentUnits } from './unit.js';
 
@@ -26,14 +25,6 @@ export interface KeySource {
 }
 
 const NOW_KEPT = new Error('A keeper around this call has got one of its keys.');
-
-/** Kept locks that last for a call, also if their keeper ends first. */
-interface Loan {
-  readonly kept: KeptKeys;
-  /** The lock of each key. */
-  readonly lenders: readonly HeldLock[];
-  readonly releases: readonly HolderRelease[];
-}
 
 /** Gets the lock of a call whose keepers can have its keys already. */
 export class Borrowing {
@@ -60,7 +51,7 @@ export class Borrowing {
 
   /** For a call that has not got its lock. */
   cancel(): void {
-    for (const release of this.#reserved?.releases ?? []) void release();
+    void this.#reserved?.giveBack();
   }
 
   /** The kept lock of each key, if the call has borrowed them. */
@@ -75,11 +66,11 @@ export class Borrowing {
     this.#lenders = undefined;
     const reserved = this.#reserved;
     this.#reserved = undefined;
-    if (reserved) return this.#borrow(reserved, keys, settings, source, waitEndsAt);
+    if (reserved) return this.#borrow(reserved, settings, source, waitEndsAt);
     if (this.lent && isTooWeak(this.lent, keys, settings)) await this.lent.keeper.end(true);
     for (let request = settings; ;) {
       const [first, ...others] = keys.filter((key) => !this.#lockOf(key));
-      if (first === undefined) return this.#borrow(this.#lend(keys), keys, settings, source, waitEndsAt);
+      if (first === undefined) return this.#borrow(this.#lend(keys), settings, source, waitEndsAt);
       const isWhole = others.length + 1 === keys.length;
       // Later calls can borrow a further key too, so it is as strong as the kept ones. The borrowed lock has the marker.
       const mode = keys.some((key) => this.#lockOf(key)?.mode === 'shared') ? request.mode : 'exclusive';
@@ -150,59 +141,27 @@ export class Borrowing {
 
   #lend(keys: Keys): Loan {
     const lenders = keys.map((key) => this.#lockOf(key)!);
-    const releases = [...new Set(lenders)].map((lender) => lender.addHolder());
-    return { kept: this.#keeperOf(keys[0])!, lenders, releases };
+    return new Loan(this.#keeperOf(keys[0])!, keys, lenders, this.keepers.context);
   }
 
-  async #borrow(
-    loan: Loan,
-    keys: Keys,
-    settings: LockSettings,
-    source: KeySource,
-    waitEndsAt: number,
-  ): Promise<HeldLock> {
-    const { kept, lenders, releases } = loan;
-    const { turns } = kept;
-    const turn = {};
-    const giveBack = (): Promise<unknown> => {
-      turns.end(turn);
-      return Promise.all(releases.map((release) => release()));
-    };
+  async #borrow(loan: Loan, settings: LockSettings, source: KeySource, waitEndsAt: number): Promise<HeldLock> {
     const stopped = new AbortController();
     const signal = settings.signal ? AbortSignal.any([settings.signal, stopped.signal]) : stopped.signal;
     const borrow = async (): Promise<HeldLock> => {
-      const maxWaitMs = settings.hasOwnWait ? msUntil(this.keepers.context.runtime.clock, waitEndsAt) : undefined;
-      await turns.take(turn, keys, { ...settings, signal }, { maxWaitMs });
+      await loan.awaitTurn(settings, waitEndsAt, signal);
       // A unit that only lends belongs to the call that has set the `minHold`.
-      if (kept !== this.lent) await this.#awaitMinHold(keys, lenders, waitEndsAt, signal);
-      const token = parallelOption(settings) ? lenders[0]!.token : await this.keepers.tokens.combine(keys, lenders);
-      this.#lenders = lenders;
-      return borrowLock(keys, settings, lenders, token, this.keepers.context.borrowing, giveBack);
+      if (loan.kept !== this.lent) await loan.awaitMinHold(waitEndsAt, signal);
+      const lock = await loan.toLock(settings);
+      this.#lenders = loan.lenders;
+      return lock;
     };
     try {
       return await source.wait(borrow(), (reason) => stopped.abort(reason));
     } catch (error) {
-      await giveBack();
+      await loan.giveBack();
       const waitedMs = Math.max(settings.ownWaitMs ?? settings.waitMs, settings.ttlMs);
-      throw error instanceof LockReentryError ? new LockBusyError(keys[0], undefined, waitedMs) : error;
+      throw error instanceof LockReentryError ? new LockBusyError(loan.keys[0], undefined, waitedMs) : error;
     }
-  }
-
-  /** `minHold` limits how often work runs, so it also applies to the calls inside of one keeper. */
-  async #awaitMinHold(
-    keys: Keys,
-    lenders: readonly HeldLock[],
-    waitEndsAt: number,
-    signal: AbortSignal,
-  ): Promise<void> {
-    const { runtime } = this.keepers.context;
-    const times = lenders.map(({ keepForMs }) => Math.ceil(keepForMs));
-    const leftMs = Math.max(...times);
-    if (leftMs === 0) return;
-    if (runtime.clock.monotonic() + leftMs > waitEndsAt)
-      throw new LockBusyError(keys[times.indexOf(leftMs)]!, leftMs, 0, { released: true });
-    await pause(runtime, leftMs, signal);
-    signal.throwIfAborted();
   }
 }
 

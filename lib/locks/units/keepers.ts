@@ -4,7 +4,6 @@ import type { LockSettings } from '../lock.options.js';
 import type { Shutdown } from '../shutdown/shutdown.js';
 import { isOpen, watchOf, type Keeper, type ObservedKeeper } from './keeper.js';
 import { KeptKeys, type KeepingContext } from './kept-keys.js';
-import { KeptTokens } from './kept-tokens.js';
 import type { Units } from './unit.js';
 
 export interface KeepersContext extends KeepingContext {
@@ -17,12 +16,9 @@ export interface KeepersContext extends KeepingContext {
 /** Finds the keepers around the calls of one manager, and the keys of that manager which each of them has. */
 export class Keepers {
   readonly #keptKeys = new WeakMap<Keeper, KeptKeys>();
-  readonly tokens: KeptTokens;
   #search: () => readonly ObservedKeeper[] = () => [];
 
-  constructor(readonly context: KeepersContext) {
-    this.tokens = new KeptTokens(context.borrowing.capabilities, context.runtime);
-  }
+  constructor(readonly context: KeepersContext) {}
 
   /** @param search returns the keepers of the running code that only the async context of another package shows */
   searchWith(search: () => readonly ObservedKeeper[]): void {
