@@ -8,7 +8,8 @@ import { explainIncomplete } from '../jobs/reporting/texts/incomplete-runs.js';
 import { describeHangingRun, describeOtherGivenUpRuns } from '../jobs/reporting/texts/job-report.js';
 import { describeRange } from '../jobs/reporting/texts/incomplete-runs.js';
 import { explainOverdue } from '../jobs/reporting/texts/overdue-jobs.js';
-import { findRun, situationOfRun, waitsForResume, type RunSituation } from '../jobs/reporting/run-situation.js';
+import { findOpenError } from '../jobs/reporting/open-errors.js';
+import { situationOfRun, waitsForResume, type RunSituation } from '../jobs/reporting/run-situation.js';
 import { isUnattended, type JobRun } from '../jobs/reporting/job-status.js';
 import { MAX_LOG_ENTRIES } from '../stores/support/shared-logs.js';
 import { summarizeProblem } from './problem-summary.js';
@@ -84,8 +85,8 @@ function findActivity({ record }: ReportedJob): JobRow['activity'] {
 
 function findErrorMessage(job: ReportedJob): string | undefined {
   const { hanging, incomplete, runs } = job;
-  const run = incomplete ? findRun(job, incomplete) : runs[0];
-  return run && !hanging ? describeErrorOf(run) : undefined;
+  if (hanging) return undefined;
+  return incomplete ? findOpenError(job, incomplete) : runs[0] && describeErrorOf(runs[0]);
 }
 
 function isOpenProblem({ key, result, scheduledAt }: JobRun, { notDone = [] }: ReportedJob): boolean {

@@ -110,7 +110,8 @@ export class JobOverview {
   #toListed({ id, name, state }: NamedJob): ListedJob {
     const status = toStatus(name, state);
     const hasJob = this.ownJobs.find(id)?.switch?.isOn === true;
-    return { id, ...state, status, attention: toAttention(state.record, status, hasJob, state.now) };
+    const attention = toAttention(state.record, status, hasJob, state.now);
+    return { id, ...state, status, attention: { ...attention, keptErrors: this.history.keptErrors.of(id) } };
   }
 }
 

@@ -5,6 +5,7 @@ import { countSuspiciousInterruptions } from '../planning/restarting-run.js';
 import { currentScheduleOf, isPaused, isSuspended, type JobRecord } from '../record/job-record.js';
 import { findRunningSince } from '../record/run-durations.js';
 import { retryTimeOf } from '../record/time-entry.js';
+import type { KeptError } from '../storage/kept-errors.js';
 import { isUnattended, overdueTimeOf, type JobStatus } from './job-status.js';
 
 /** The facts that decide the alerts and the advice for a job, as one instance knows them. */
@@ -25,6 +26,8 @@ export interface Attention {
   readonly interruptions: number | undefined;
   /** Shows which calls of a loop are still open. */
   readonly record: JobRecord;
+  /** The errors of open runs, which the history may have dropped. */
+  readonly keptErrors?: readonly KeptError[];
   /** The record of a loop has incomplete calls whose keys the history may lack. */
   readonly hasUnnamedCalls: boolean;
   /** A retry of a loop has not repeated the failures that are left. */

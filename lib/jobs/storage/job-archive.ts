@@ -1,6 +1,7 @@
 import { MAX_LOG_ENTRIES, type ArchiveQuery, type SharedLogs } from '../../stores/support/shared-logs.js';
 import { JOB_KINDS } from '../job-kind.js';
 import { CLOCK_TOLERANCE_MS, findCurrentSchedule, type JobRecord } from '../record/job-record.js';
+import { findLastingProblems } from '../record/lasting-problems.js';
 import { givenUpSpansOf } from '../record/past-runs.js';
 import { EVENT_TYPES, parseEvent, type JobEventType, type JobEvents, type StoredEvent } from './job-events.js';
 
@@ -15,14 +16,19 @@ const WRITE_DELAY_MS = 5000;
 /** An event that was written much later than its time appears after this time at the latest. */
 const FULL_READ_MS = 600_000;
 
+type EventCounts = Partial<Record<JobEventType, number>>;
+const ofEachType = (count: number): EventCounts => Object.fromEntries(EVENT_TYPES.map((type) => [type, count]));
+
 /** How much of a history is read. */
 const SCOPES = {
   /** Shows whether the schedule is announced. */
-  schedule: { types: ['scheduled', 'forgotten'], count: 1 },
+  schedule: { scheduled: 1, forgotten: 1 },
   /** Lets a warning describe the last run. */
-  latest: { types: EVENT_TYPES, count: 1 },
-  all: { types: EVENT_TYPES, count: MAX_LOG_ENTRIES },
-} as const;
+  latest: ofEachType(1),
+  /** Also has each error that may have to be kept. */
+  failures: { ...ofEachType(1), failed: MAX_LOG_ENTRIES },
+  all: ofEachType(MAX_LOG_ENTRIES),
+} satisfies Record<string, EventCounts>;
 export type HistoryScope = keyof typeof SCOPES;
 
 export interface ArchivedJob {
@@ -65,7 +71,8 @@ export function findNeededScope(record: JobRecord, isOwn: boolean, now: number):
   const lastStart = times.findLast(({ executions }) => executions > 0)?.time ?? 0;
   if (times.some(({ time, state }) => time < lastStart && (state === 'running' || state === 'lost'))) return 'all';
   // The last events of a loop can belong to different calls.
-  return JOB_KINDS[label.kind].isLoop && hasOpenRun ? 'all' : 'latest';
+  if (JOB_KINDS[label.kind].isLoop && hasOpenRun) return 'all';
+  return isOwn && findLastingProblems(record).length > 0 ? 'failures' : 'latest';
 }
 
 /** The events that this instance has read from the archive. It asks only for new ones, and only if a record has changed. */
@@ -119,10 +126,10 @@ export class ArchiveCache {
     const isUsable = last?.source === source && (scope !== 'all' || now - last.fullReadAt < FULL_READ_MS);
     const cached = isUsable ? last : undefined;
     if (cached?.version === version && cached.readAt > changedAt + WRITE_DELAY_MS) return undefined;
-    const { types, count } = SCOPES[scope];
+    const counts = Object.entries(SCOPES[scope]) as [JobEventType, number][];
     const since = cached ? Math.max(0, cached.readAt - CLOCK_TOLERANCE_MS) : 0;
     const queries = recordIds.flatMap((each) =>
-      types.map((type) => ({ log: archiveLogOf(each, type), type, since, count })),
+      counts.map(([type, count]) => ({ log: archiveLogOf(each, type), type, since, count })),
     );
     const history = {
       source,

@@ -312,7 +312,7 @@ function encodeItem(type: ItemType, fields: object): string {
   return JSON.stringify([type, ...values.slice(0, values.findLastIndex((value) => value !== undefined) + 1)]);
 }
 
-function parseArray(entry: string): unknown[] {
+export function parseArray(entry: string): unknown[] {
   try {
     const value: unknown = JSON.parse(entry);
     return Array.isArray(value) ? value : [];

@@ -145,6 +145,16 @@ describe('The dashboard', () => {
     expect(await row.locator('.error-message').allTextContents()).toEqual(['Card declined']);
     await toggle();
     await row.locator('.small-table').getByText('Card declined').waitFor();
+    expect(await row.locator('.error-message').getByText('Card declined').count()).toBe(1);
+
+    // The history keeps only the last 20 failures.
+    const lastFailure = runs + 22;
+    while (errors.length < lastFailure) errors.push('Bank offline');
+    await eventually(() => expect(runs).toBeGreaterThan(lastFailure + 1), PATIENCE);
+    await row.locator('.small-table').getByText('Card declined').waitFor({ state: 'detached' });
+    await row.locator('p.error-message').getByText('Card declined').waitFor();
+    await toggle();
+    expect(await row.locator('.error-message').allTextContents()).toEqual(['Card declined']);
   });
 
   it('marks the jobs as outdated while the store is frozen', async () => {
