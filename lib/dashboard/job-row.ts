@@ -8,6 +8,7 @@ import { explainIncomplete } from '../jobs/reporting/texts/incomplete-runs.js';
 import { describeHangingRun, describeOtherGivenUpRuns } from '../jobs/reporting/texts/job-report.js';
 import { describeRange } from '../jobs/reporting/texts/incomplete-runs.js';
 import { explainOverdue } from '../jobs/reporting/texts/overdue-jobs.js';
+import { findUnlistedRun } from '../jobs/reporting/last-run.js';
 import { findOpenError } from '../jobs/reporting/open-errors.js';
 import { situationOfRun, waitsForResume, type RunSituation } from '../jobs/reporting/run-situation.js';
 import { isUnattended, type JobRun } from '../jobs/reporting/job-status.js';
@@ -27,6 +28,7 @@ export function toJobRow(job: ReportedJob, commandFlags: string): JobRow {
   const hasRetry = waitsForResume(job) && (incomplete?.retry === 'requested' || Boolean(job.requested ?? job.retrying));
   const activity = findActivity(job);
   const errorMessage = findErrorMessage(job);
+  const unlistedRun = findUnlistedRun(job);
   const zone = job.record && findCurrentSchedule(job.record)?.zone;
   return {
     name,
@@ -37,6 +39,7 @@ export function toJobRow(job: ReportedJob, commandFlags: string): JobRow {
     ...(activity && { activity }),
     ...(nextAt ? { nextAt: nextAt.getTime() } : {}),
     ...(lastSuccess ? { lastSuccess: lastSuccess.getTime() } : {}),
+    ...(unlistedRun && { unlistedRun: { ...unlistedRun, startedAt: unlistedRun.startedAt.getTime() } }),
     ...(paused && { paused: { by: paused.by, since: paused.since.getTime(), ...(hasRetry && { hasRetry }) } }),
     ...(summary && { summary }),
     ...(errorMessage && { errorMessage }),
@@ -86,7 +89,8 @@ function findActivity({ record }: ReportedJob): JobRow['activity'] {
 function findErrorMessage(job: ReportedJob): string | undefined {
   const { hanging, incomplete, runs } = job;
   if (hanging) return undefined;
-  return incomplete ? findOpenError(job, incomplete) : runs[0] && describeErrorOf(runs[0]);
+  if (incomplete) return findOpenError(job, incomplete);
+  return runs[0] && !findUnlistedRun(job) ? describeErrorOf(runs[0]) : undefined;
 }
 
 function isOpenProblem({ key, result, scheduledAt }: JobRun, { notDone = [] }: ReportedJob): boolean {

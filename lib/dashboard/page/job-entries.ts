@@ -4,6 +4,7 @@ import { formatDateTime } from './format.js';
 /** What happened at a scheduled time: a run, or no run. */
 export type JobEntry = ShownRun | MissedTimesRow;
 type ShownRun = Omit<JobRunRow, 'result'> & { readonly result: JobRunRow['result'] | 'hanging' };
+type DescribedRun = Pick<ShownRun, 'result' | 'startedAt' | 'key' | 'error' | 'byHand'>;
 
 /** Returns the scheduled time. A run of an interval has only its start. */
 export function timeOf(entry: JobEntry): number {
@@ -27,7 +28,7 @@ export function entriesOf({ runs, missed, hanging }: JobRow): readonly JobEntry[
   return [...shownRuns, ...missed].sort((one, other) => timeOf(other) - timeOf(one) || startOf(other) - startOf(one));
 }
 
-export function describeEntry(entry: JobEntry): string {
+export function describeEntry(entry: MissedTimesRow | DescribedRun): string {
   if ('startedAt' in entry) {
     const details = [entry.key, entry.error, entry.byHand && 'by hand'].filter(Boolean).join(', ');
     return details === '' ? entry.result : `${entry.result} (${details})`;

@@ -4,6 +4,7 @@ import { OVERDUE_GRACE_MS } from '../../schedule/job-periods.js';
 import type { ReportedJob } from '../job-attention.js';
 import type { JobRun } from '../job-status.js';
 import { hasFailedExtraRun } from '../run-situation.js';
+import { findUnlistedRun } from '../last-run.js';
 import { advise, adviseOnIncomplete, CLI, linkTo } from './advice.js';
 import { describeError, describeFirstTime, explainIncomplete } from './incomplete-runs.js';
 import { spanAt } from '../../record/span.js';
@@ -25,8 +26,9 @@ export function explainOverdue(job: ReportedJob, flags: string): string {
 }
 
 function describeLastRun(job: ReportedJob, flags: string): string {
-  const [run] = job.runs;
-  const lastRun = run ? `The last run ${describeStartAndEnd(job, run)}` : 'It has never started.';
+  const unlisted = findUnlistedRun(job);
+  const run = unlisted ?? job.runs[0];
+  const lastRun = unlisted ? `The last run has started at ${formatTime(unlisted.startedAt)}.` : describeListedRun(job);
   if (run?.result === 'running') {
     // A run that has only just started is not the reason why the job is overdue.
     const mayHang = (job.runningMs ?? Infinity) >= OVERDUE_GRACE_MS;
@@ -37,6 +39,11 @@ function describeLastRun(job: ReportedJob, flags: string): string {
   }
   if (!job.hasJob) return lastRun + advise('unattended', job.name, spanAt(0), flags);
   return `${lastRun} This instance has the job, and starts it at its next time if its key is free, which \`${CLI} ls${flags}\` shows.${linkTo('lockjoboverdue')}`;
+}
+
+function describeListedRun(job: ReportedJob): string {
+  const [run] = job.runs;
+  return run ? `The last run ${describeStartAndEnd(job, run)}` : 'It has never started.';
 }
 
 /** A job that keeps failing can become overdue just after another run has started. Ends with a space, or is empty. */
