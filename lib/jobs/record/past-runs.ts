@@ -111,7 +111,15 @@ export function withoutDecisions(record: JobRecord): JobRecord {
 /** Whether this span has times that a run may have completed without a trace. */
 export function hasUnknownTimes(record: JobRecord, span: Span): boolean {
   const spans = [...findOutcomes(record), ...givenUpSpansOf(record).map(toOutcomeSpan)];
-  return spans.some((each) => each.outcome === 'unknown' && overlaps(each, span));
+  const unknown = [...spans.filter(({ outcome }) => outcome === 'unknown'), ...findTimesInDoubt(record)];
+  return unknown.some((each) => overlaps(each, span));
+}
+
+/** Returns the times whose last run may have ended unseen. The outcomes can still list their earlier failure. */
+export function findTimesInDoubt(record: JobRecord): Span[] {
+  return [...record.times, ...(record.requests ?? [])]
+    .filter(({ time, state }) => state === 'lost' && isLastRunInDoubt(record, time) && !findFinalOutcome(record, time))
+    .map(({ time }) => spanAt(time));
 }
 
 /** Whether the schedule has times in this span, and none of them has a known result, as before the first deployment. */

@@ -56,6 +56,12 @@ export function situationOfRun(job: ReportedJob): RunSituation {
   return isUnknown(job) ? 'unknown' : 'retry';
 }
 
+/** For a run that a later scheduled time has replaced. */
+export function situationOfEarlierRun(job: ReportedJob, run: IncompleteRun): RunSituation {
+  if (run.resolveOnly) return 'resolve only';
+  return isUnknown({ ...job, incomplete: run }) ? 'unknown' : 'retry';
+}
+
 /** Whether the incomplete run is a request for a time that another run has completed. */
 export function hasFailedExtraRun({ record, incomplete }: ReportedJob): boolean {
   const request = record && incomplete?.requested && findRequest(record, Number(incomplete.scheduledAt));

@@ -8,6 +8,10 @@ import {
   WithLock,
   type WithLockDecoratorOptions,
 } from 'nestjs-fenced-lock';
+import { formatJobs } from '../../../lib/cli/job-commands.js';
+import { formatNotDone } from '../../../lib/cli/not-done-table.js';
+import { toJobRow } from '../../../lib/dashboard/job-row.js';
+import { describeProblem } from '../../../lib/jobs/reporting/texts/job-report.js';
 import {
   DUE,
   jobClass,
@@ -21,6 +25,7 @@ import {
 
 const world = setUpApplications();
 const NAME = 'Billing.bill';
+const HOUR_MS = 3_600_000;
 const RUN_MS = 20_000;
 const EACH_MINUTE = '* * * * *';
 /** The scheduled time of each start, in minutes after `DUE`. */
@@ -41,6 +46,11 @@ function billing(schedule: string, options: WithLockDecoratorOptions = {}) {
 async function readResults(): Promise<string[]> {
   const [job] = await world.operator.jobs();
   return (job!.notDone ?? []).map(({ result }) => result);
+}
+
+async function readJob() {
+  const [job] = await world.operator.scheduledJobs.read();
+  return { ...job!.status, ...job!.attention };
 }
 
 describe('After the store has lost its data', () => {
@@ -121,6 +131,60 @@ describe('After the store has lost its data', () => {
     flush();
     await pass(120_000);
     await expect(world.operator.retryJob(NAME, { at: DUE, ifIncomplete: true })).rejects.toThrow('it is unknown');
+  });
+
+  it('the last run is that of the record, also if the history has only an earlier one', async () => {
+    const start = (bill: () => unknown) =>
+      world.start(jobClass(NAME, [Cron('0 * * * *', UTC), WithLock('billing')], bill));
+    const witness = await start(() => Promise.reject(new Error('Declined')));
+    await passUntil(DUE, HOUR_MS - 10_000);
+    const runner = await start(() => undefined);
+    witness.store.fail('acquire', 'hang');
+    await passUntil(DUE, HOUR_MS + 1000);
+    await runner.stop();
+    witness.store.heal();
+    await passUntil(DUE, HOUR_MS + 120_000);
+    // As on Redis and PostgreSQL, where an instance reads no runs of a healthy job.
+    const done = [...(await world.memory.readLogs())].filter(([log]) => !/ (done|running)$/.test(log));
+    flush();
+    for (const [log, entries] of done) for (const entry of entries) await world.memory.appendToLog(log, entry, HOUR_MS);
+
+    const job = await readJob();
+    expect(job.runs).toMatchObject([{ result: 'failed' }]);
+    expect(formatJobs([job], new Date()).split('\n')[1]).toMatch(/ done +1m59s ago +1m59s ago +in 58m$/);
+    const { unlistedRun, errorMessage } = toJobRow(job, '');
+    expect([unlistedRun?.result, errorMessage]).toEqual(['done', undefined]);
+  });
+
+  it.each([
+    ['its first run', 0],
+    ['its retry', 1],
+  ])('no advice is a retry that is refused, if %s has ended unseen', async (_, failures) => {
+    const bill = () => (starts.push(0) <= failures ? Promise.reject(new Error('Declined')) : sleep(RUN_MS));
+    const start = (work: () => unknown) =>
+      world.start(jobClass(NAME, [Cron(EACH_MINUTE, UTC), WithLock('billing')], work));
+    const runner = await start(bill);
+    await passUntil(DUE, 5000 + failures * 80_000);
+    if (failures > 0) await runner.app.get(LockManager).retryJob(NAME, { at: DUE });
+    await pass(1000);
+    const witness = await start(() => undefined);
+    await pass(3000);
+    runner.crash();
+    flush();
+    world.lines.length = 0;
+    // As in the pause of Redis, no key can be read until the next run is due.
+    witness.store.fail('inspect', 'reject');
+    await passUntil(DUE, 59_900 + failures * 60_000);
+    witness.store.heal();
+    await passUntil(DUE, 250_000);
+
+    await expect(world.operator.retryJob(NAME, { at: DUE, ifIncomplete: true })).rejects.toThrow('it is unknown');
+    const job = await readJob();
+    const list = `${describeProblem({ ...job, isFrequent: false }, '')} ${formatNotDone(job, Date.now(), '')}`;
+    expect([...world.lines, list].filter((text) => text.includes('--if-incomplete'))).toEqual([]);
+    expect(list).toContain(`--resolve --at ${DUE.toISOString()}`);
+    // The retry of a range leaves it out too.
+    expect(await world.operator.retryJob(NAME, { at: DUE, until: new Date(), ifIncomplete: true })).toBe(false);
   });
 
   it('an instance writes its jobs back before it reports to a roll call', async () => {

@@ -8,7 +8,7 @@ import type { ReportedJob, WatchedJob } from '../job-attention.js';
 import { isUnattended } from '../job-status.js';
 import type { NotDoneRange } from '../not-done.js';
 import { findOpenCalls } from '../open-calls.js';
-import { findRun, isLoopInterrupted } from '../run-situation.js';
+import { findRun, isLoopInterrupted, isUnknown } from '../run-situation.js';
 
 /* Why a run is not completed, and whether it starts again. */
 
@@ -142,7 +142,8 @@ export function explainEarlierRun(job: WatchedJob, incomplete: IncompleteRun): s
       ? `${run.pod} (pid ${run.pid}) got its lock at ${formatTime(run.startedAt)}, and then has crashed, was frozen or stopped, or has lost the lock.`
       : `The reason: ${explainCause(job, incomplete)}`;
   const reason = currentScheduleOf(record).catchesUpAll ? '`catchUp` has given up' : 'a later scheduled time has come';
-  return `The run of ${name} at ${formatTime(scheduledAt)} was not completed. ${cause}${describeOtherCalls(job, incomplete, false)} It does not start again, because ${reason}.`;
+  const state = isUnknown({ ...job, incomplete }) ? 'is not known to be completed' : 'was not completed';
+  return `The run of ${name} at ${formatTime(scheduledAt)} ${state}. ${cause}${describeOtherCalls(job, incomplete, false)} It does not start again, because ${reason}.`;
 }
 
 /** Each result of a key function is a job of its own, and no instance returns an earlier date again. */

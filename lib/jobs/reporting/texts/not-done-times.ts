@@ -7,13 +7,13 @@ import { hasGivenUpTimes } from '../../record/past-runs.js';
 import { contains, spanAt, type Span } from '../../record/span.js';
 import type { WatchedJob } from '../job-attention.js';
 import { toNotDoneRange } from '../not-done.js';
-import { situationOfTimes } from '../run-situation.js';
+import { situationOfEarlierRun, situationOfTimes } from '../run-situation.js';
 import { spanOf, type IncompleteRun } from '../../planning/incomplete-run.js';
 
 /* The reports about earlier times that are not done. */
 
 export function describeEarlierRun(job: WatchedJob, run: IncompleteRun, flags: string): string {
-  const situation = run.resolveOnly ? 'resolve only' : 'retry';
+  const situation = situationOfEarlierRun(job, run);
   return explainEarlierRun(job, run) + advise(situation, job.name, spanOf(run), flags);
 }
 

@@ -7,10 +7,11 @@ import {
   type JobRecord,
   type RangeRetry,
 } from '../../record/job-record.js';
-import { findNotDoneSpans, findOutcomes } from '../../record/past-runs.js';
+import { findNotDoneSpans, findOutcomes, findTimesInDoubt } from '../../record/past-runs.js';
 import { findRemainingSpans } from '../../record/range-retries.js';
-import { within, type Span } from '../../record/span.js';
+import { subtract, within, type Span } from '../../record/span.js';
 import type { WatchedJob } from '../job-attention.js';
+import { situationOfTimes } from '../run-situation.js';
 import { advise, linkTo } from './advice.js';
 
 /* The reports about the retry of a range. */
@@ -31,7 +32,8 @@ export function describeRangeRetryEnd(
       const result = end.run.state === 'failed' ? 'has failed' : 'could not begin or was interrupted';
       // The regular runs that it has delayed lie after its range.
       const rest = { first: retry.first, last: Math.max(retry.last, ...remaining.map(({ last }) => last)) };
-      return `${subject} has stopped, because the run for ${formatTime(new Date(end.run.time))} ${result}.${advise('retry', name, rest, flags)}`;
+      const situation = situationOfTimes({ record, canRetry: true }, rest) === 'unknown' ? 'unknown' : 'retry';
+      return `${subject} has stopped, because the run for ${formatTime(new Date(end.run.time))} ${result}.${advise(situation, name, rest, flags)}`;
     }
     case 'full list':
       return `${subject} has stopped, because later runs that are not done are about to push it out of the list. It has not completed the runs ${remaining.map(describeSpan).join(' and ')}.${link}`;
@@ -50,6 +52,7 @@ export function describeFullRangeRetries(oldest: RangeRetry): string {
 export function describeOpenOmissions(record: JobRecord, range: Span): string {
   const outcomes = findOutcomes(record);
   const notDone = findNotDoneSpans(record);
+  const unknown = notDone.filter(({ outcome }) => outcome === 'unknown');
   const current = scheduleIdOf(currentScheduleOf(record));
   const knownFrom = outcomes[0]?.first ?? Infinity;
   const omit = (spans: readonly Span[], reason: string): string => {
@@ -62,7 +65,7 @@ export function describeOpenOmissions(record: JobRecord, range: Span): string {
       'the lock store knows no results of that time, so it is unknown whether any were due or completed',
     ),
     omit(
-      notDone.filter(({ outcome }) => outcome === 'unknown'),
+      [...unknown, ...findTimesInDoubt(record).flatMap((time) => subtract(time, unknown))],
       'their result is unknown. Only your own data shows whether they are completed',
     ),
     omit(
