@@ -9,7 +9,7 @@ import { describeHangingRun, describeOtherGivenUpRuns } from '../jobs/reporting/
 import { describeRange } from '../jobs/reporting/texts/incomplete-runs.js';
 import { explainOverdue } from '../jobs/reporting/texts/overdue-jobs.js';
 import { findUnlistedRun } from '../jobs/reporting/last-run.js';
-import { findOpenError } from '../jobs/reporting/open-errors.js';
+import { findOpenError } from '../jobs/reporting/texts/open-errors.js';
 import { situationOfRun, waitsForResume, type RunSituation } from '../jobs/reporting/run-situation.js';
 import { isUnattended, type JobRun } from '../jobs/reporting/job-status.js';
 import { MAX_LOG_ENTRIES } from '../stores/support/shared-logs.js';

@@ -25,7 +25,11 @@ describe.each([
   beforeEach(() => void (store = new Store()));
 
   /** @param errorOf returns what the run with this number throws */
-  function start(options: WithLockDecoratorOptions, errorOf: (run: number) => unknown, schedule = '*/10 * * * * *') {
+  function start(
+    options: WithLockDecoratorOptions,
+    errorOf: (run: number) => Error | false,
+    schedule = '*/10 * * * * *',
+  ) {
     const bill = (time: Date): void => {
       const error = errorOf((Number(time) - Number(DUE)) / PERIOD_MS);
       if (error) throw error;
@@ -74,12 +78,11 @@ describe.each([
   });
 
   it.each([{}, ALL])('has the error of a failed retry, and not its hidden cause: %j', async (options) => {
-    let retryError: Error | undefined;
-    const errorOf = (run: number) =>
-      run === 0 ? (retryError ?? new Error('First try')) : run < 30 && new Error('Later');
+    let error = new Error('First try');
+    const errorOf = (run: number) => (run === 0 ? error : run < 30 && new Error('Later'));
     const { app } = await start(options, errorOf);
     await passRun(2);
-    retryError = new Error('Second try', { cause: new RangeError('Secret') });
+    error = new Error('Second try', { cause: new RangeError('Secret') });
     await app.get(LockManager).retryJob(NAME, { at: DUE });
     await passRun(30);
     expect(await readMessage()).toBe('Second try (cause: RangeError)');

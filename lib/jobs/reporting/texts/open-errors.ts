@@ -1,10 +1,10 @@
-import { spanOf, type IncompleteRun } from '../planning/incomplete-run.js';
-import { findLastingProblems } from '../record/lasting-problems.js';
-import { contains, spanAt } from '../record/span.js';
-import { MOST_KEPT_ERRORS, type KeptError } from '../storage/kept-errors.js';
-import type { ReportedJob, WatchedJob } from './job-attention.js';
-import { findRun } from './run-situation.js';
-import { describeErrorOf } from './texts/run-errors.js';
+import { spanOf, type IncompleteRun } from '../../planning/incomplete-run.js';
+import { findLastingProblems } from '../../record/lasting-problems.js';
+import { contains, spanAt } from '../../record/span.js';
+import { MOST_KEPT_ERRORS, type KeptError } from '../../storage/kept-errors.js';
+import type { ReportedJob, WatchedJob } from '../job-attention.js';
+import { findRun } from '../run-situation.js';
+import { describeErrorOf } from './run-errors.js';
 
 /** Returns the message of the error of an incomplete run. For a range, it is that of the first run whose error is known. */
 export function findOpenError(job: ReportedJob, incomplete: IncompleteRun): string | undefined {
