@@ -1,7 +1,7 @@
 import { Inject, Injectable, Module, type Type } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Cron, Interval, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
-import type { LockManager, WithLockDecoratorOptions } from '../../../lib/index.js';
+import type { Lock, LockManager, WithLockDecoratorOptions } from '../../../lib/index.js';
 import type { Contents } from './formats.js';
 import { api, type Store } from './stores.js';
 
@@ -84,6 +84,18 @@ export function createJobs(contents: Contents, work: Work, nameOfHourly = 'Hourl
     }
   }
 
+  class LoopByHand {
+    @Cron(AT_FOUR, { timeZone: 'UTC' })
+    async tick(): Promise<void> {
+      await this.run('x');
+    }
+
+    @api.WithLock('store:{0}', loopOptions)
+    async run(store: string): Promise<void> {
+      await work(`LoopByHand ${store}`, undefined);
+    }
+  }
+
   const jobs = [job(nameOfHourly, HOURLY, catchUp, 'hourly'), job('Failed', AT_FOUR), job('Lost', AT_FOUR)];
   jobs.push(job('Missed', AT_HALF_PAST_FOUR), Loop);
   if (contents.hasCatchUp) jobs.push(job('Resolved', AT_FOUR), job('Retried', AT_FOUR));
@@ -94,6 +106,9 @@ export function createJobs(contents: Contents, work: Work, nameOfHourly = 'Hourl
   if (contents.hasClaims) {
     jobs.push(job('Held', AT_FOUR, { minHold: '2h' }), createInterval('Spaced', work));
     jobs.push(createCleanup(['files'], work), ...createSharedLoop(work));
+  }
+  if (contents.hasKeptErrors) {
+    jobs.push(job('Doubted', AT_FOUR, {}), job('RetryDoubted', AT_FOUR, {}), job('RunInPause', AT_FOUR), LoopByHand);
   }
   return contents.hasLongLoop ? [...jobs, LongLoop] : jobs;
 }
@@ -159,6 +174,17 @@ function createSharedLoop(work: Work): Type[] {
   }
 
   return [Regions, Early, Late];
+}
+
+/** For `a:b` and `c`, each method locks an encoded key such as `report:a%3Ab:c`, and the plain one, `report:a:b:c`. */
+export class Reports {
+  @api.WithLock('report:{0}:{1}', { minHold: '2h' })
+  async create(_id: string, _part: string): Promise<void> {}
+
+  @api.WithLock('upload:{0}:{1}')
+  async upload(_id: string, _part: string, @api.CurrentLock() lock?: Lock): Promise<string> {
+    return lock!.transfer({ within: '2h' });
+  }
 }
 
 /** Up to 0.9.5, the name of the work for `a:b` was `a%3Ab`, which is now that of another call. */

@@ -9,6 +9,8 @@ export interface Dump {
   readonly token: number;
   /** The ticket of the transferred key `export`. */
   readonly ticket?: string | undefined;
+  /** The ticket of `Reports.upload`, whose key has two spellings. */
+  readonly encodedTicket?: string | undefined;
   readonly entries: readonly Entry[];
 }
 

@@ -22,8 +22,8 @@ const rangeOf = (first: Date, last = first): string => [...new Set([first, last]
 
 const words = (...parts: (string | undefined)[]): string => parts.filter(Boolean).join(' ');
 
-function summarizeRun({ scheduledAt, key, result, error, errorMessage, byHand }: JobRun): string {
-  return words(scheduledAt && timeOf(scheduledAt), key, result, error, errorMessage, byHand && 'by hand');
+function summarizeRun({ scheduledAt, key, result, error, errorMessage, errorCause, byHand }: JobRun): string {
+  return words(scheduledAt && timeOf(scheduledAt), key, result, error, errorMessage, errorCause, byHand && 'by hand');
 }
 
 export function summarize(jobs: readonly JobStatus[], { hasOutcomes }: Contents): Summaries {
@@ -42,9 +42,10 @@ export function summarize(jobs: readonly JobStatus[], { hasOutcomes }: Contents)
   return JSON.parse(JSON.stringify(Object.fromEntries(jobs.map((job) => [job.name, summarizeJob(job)]))));
 }
 
-const failureOf = ({ hasRunDetails }: Contents): string =>
-  hasRunDetails ? 'failed RangeError The work has failed.' : 'failed RangeError';
+const failureOf = ({ hasRunDetails, hasKeptErrors }: Contents): string =>
+  words('failed RangeError', hasRunDetails ? 'The work has failed.' : '', hasKeptErrors ? 'TypeError E42' : '');
 
+const STORE = '04:00 store:x done';
 const [EAST, WEST] = ['04:00 region:east done', '04:00 region:west done'];
 
 /** Returns what has happened to each job until 04:50, as the table in README.md tells it. */
@@ -108,17 +109,25 @@ export function jobsOfDump(contents: Contents): Summaries {
       notDone: ['04:00 lost'],
     };
   }
+  if (contents.hasKeptErrors) {
+    const requested = { lastSuccess: '04:00', incomplete: '04:00 missed' };
+    jobs['Doubted.run'] = { runs: ['04:00 lost'], incomplete: '04:00 lost', notDone: ['04:00 unknown'] };
+    jobs['RetryDoubted.run'] = { ...failed, runs: ['04:00 lost by hand', ...failed.runs], incomplete: '04:00 lost' };
+    jobs['RunInPause.run'] = { ...requested, runs: ['04:00 done'], paused: 'operations 04:10' };
+    jobs['LoopByHand.run'] = { ...requested, runs: [STORE] };
+  }
   return jobs;
 }
 
 /** Returns the runs that an instance has to start at 04:50, in alphabetical order. */
-export function owedRuns({ hasCatchUp, hasRangeRetry, hasRunDetails, hasClaims }: Contents): string[] {
+export function owedRuns({ hasCatchUp, hasRangeRetry, hasRunDetails, hasClaims, hasKeptErrors }: Contents): string[] {
   return [
     ...(hasCatchUp ? ['Lost 04:00', 'Missed 04:30', 'Retried 04:00'] : []),
     ...(hasRangeRetry ? ['Hourly 02:00', 'Hourly 03:00'] : []),
     ...(hasRunDetails ? ['ByHand 04:00'] : []),
     // `Late` has its own marker for the east. The marker for the west counts only for `Early`, which has claimed it.
     ...(hasClaims ? ['Late before east', 'Late before west', 'Late west'] : []),
+    ...(hasKeptErrors ? ['LoopByHand x', 'RunInPause 04:00'] : []),
   ].sort();
 }
 
@@ -143,5 +152,10 @@ export function jobsAfterMigration(contents: Contents): Summaries {
     jobs['ByHand.run'] = { runs: ['04:00 done by hand', ...jobs['ByHand.run']!.runs], lastSuccess: '04:50' };
   }
   if (contents.hasClaims) jobs['Regions.run (Late.tick)'] = { runs: [WEST, EAST], lastSuccess: '04:50' };
+  if (contents.hasKeptErrors) {
+    const runs = ['04:00 done by hand', '04:00 done'];
+    jobs['RunInPause.run'] = { runs, lastSuccess: '04:50', paused: 'operations 04:10' };
+    jobs['LoopByHand.run'] = { runs: [`${STORE} by hand`, STORE], lastSuccess: '04:50' };
+  }
   return jobs;
 }

@@ -12,6 +12,7 @@ export const FORMATS = [
   'outcomes',
   'range-retries',
   'claims',
+  'roll-call',
 ] as const;
 
 export type Format = (typeof FORMATS)[number];
@@ -45,6 +46,12 @@ export function contentsOf(format: Format, store: StoreName) {
     hasRunDetails: since('claims'),
     /** Before, only a server with a `quarantine` had a marker, and none had an origin. */
     hasOrigin: since('claims') && (store === 'redis' || store === 'fallback'),
+    /** With it, the origin has a leading zero. */
+    hasRoster: since('roll-call') && (store === 'redis' || store === 'fallback'),
+    /** The owner and the ticket of a lock whose key has two spellings. */
+    hasSpellings: since('roll-call'),
+    /** Runs in doubt, the cause of an error, the errors of open runs, and `runJob()` for a loop and in a pause. */
+    hasKeptErrors: since('roll-call'),
   };
 }
 

@@ -3,19 +3,21 @@ import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { LockManager } from '../../../lib/index.js';
 import { eventually } from '../../support/eventually.js';
-import { createJobs, Mailer, startInstance, type Instance } from './application.js';
+import { createJobs, Mailer, Reports, startInstance, type Instance } from './application.js';
 import { at, setClock } from './clock.js';
 import { writeDump, type Dump, type Entry } from './dump-file.js';
 import { contentsOf, type Contents, type Format } from './formats.js';
+import { putRunInDoubt } from './runs-in-doubt.js';
 import { api, type Store } from './stores.js';
 
 /** The calls that throw at 04:00. At 01:00, only `GivenUp` does. */
-const FAILING = /Failed|Resolved|Retried|Held|Loop b|LongLoop/;
+const FAILING = /Failed|Resolved|Retried|Held|Loop b|LongLoop|RetryDoubted/;
 /** These calls still run at the crash. */
-const HANGING = /Lost|Late before west/;
+const HANGING = /Lost|Late before west|^Doubted/;
 /** No call tells when an instance has written its last record. */
 const SETTLE_MS = 4000;
 const PATIENCE = { timeoutMs: 30_000 };
+const CAUSE = Object.assign(new TypeError('The application hides this.'), { code: 'E42' });
 
 /** Runs `ByHand` once more after its scheduled run. */
 async function runByHand(locks: LockManager): Promise<void> {
@@ -27,6 +29,18 @@ async function runByHand(locks: LockManager): Promise<void> {
   await hasEnded(1);
   await eventually(async () => assert.equal(await locks.runJob('ByHand.run'), 'started'), PATIENCE);
   await hasEnded(2);
+}
+
+/** Starts `RetryDoubted` by hand, after its scheduled run has failed. */
+async function startRetry(locks: LockManager): Promise<void> {
+  const hasResult = (result: string) =>
+    eventually(async () => {
+      const { runs } = (await locks.jobs()).find(({ name }) => name === 'RetryDoubted.run')!;
+      assert.equal(runs[0]?.result, result);
+    }, PATIENCE);
+  await hasResult('failed');
+  await eventually(async () => assert.equal(await locks.runJob('RetryDoubted.run'), 'started'), PATIENCE);
+  await hasResult('running');
 }
 
 /** Writes the dump of one store. Each step starts with the data that the one before has saved. */
@@ -51,8 +65,9 @@ class Scenario {
     const jobs = createJobs(this.contents, async (call) => {
       calls.push(call);
       if (call === 'Late before east') await hasBegun('Early west');
-      if (HANGING.test(call)) await sleep(60_000, undefined, { signal: ending.signal });
-      if (failing.test(call)) throw new RangeError('The work has failed.');
+      const isHangingRetry = call === 'RetryDoubted' && calls.indexOf(call) < calls.lastIndexOf(call);
+      if (HANGING.test(call) || isHangingRetry) await sleep(60_000, undefined, { signal: ending.signal });
+      if (failing.test(call)) throw new RangeError('The work has failed.', { cause: CAUSE });
     });
     const instance = await this.#start(jobs);
     assert.equal(new Date().getUTCMinutes(), 59, 'The instance has started too late.');
@@ -60,15 +75,19 @@ class Scenario {
     if (calls.includes('Lost')) {
       if (this.contents.hasClaims) await Promise.all([instance.fireInterval('Spaced'), hasBegun('Late before west')]);
       if (this.contents.hasRunDetails) await runByHand(instance.locks);
+      if (this.contents.hasKeptErrors) await startRetry(instance.locks);
     }
     await sleep(SETTLE_MS);
+    if (calls.includes('Lost') && this.contents.hasKeptErrors) {
+      for (const name of ['Doubted.run', 'RetryDoubted.run']) await putRunInDoubt(instance.locks, name);
+    }
     const atCrash = calls.includes('Lost') ? await this.store.save() : undefined;
     ending.abort();
     await this.#stop(instance, atCrash);
   }
 
   async operate(): Promise<void> {
-    const instance = await this.#start([Mailer]);
+    const instance = await this.#start([Mailer, Reports]);
     const { locks } = instance;
     this.dump = { ...this.dump, token: await locks.withLock('account', async (lock) => lock.fencingToken) };
     await locks.withLock('digest', { minHold: '2h' }, async () => undefined);
@@ -82,6 +101,10 @@ class Scenario {
       await this.#decide(locks);
     }
     if (this.contents.hasClaims) await instance.get(Mailer).send('a%3Ab');
+    if (this.contents.hasSpellings) await instance.get(Reports).create('a:b', 'c');
+    if (this.contents.hasSpellings && this.contents.hasTicket) {
+      this.dump = { ...this.dump, encodedTicket: await instance.get(Reports).upload('a:b', 'c') };
+    }
     await this.#stop(instance);
   }
 
@@ -94,12 +117,16 @@ class Scenario {
   }
 
   async #decide(locks: LockManager): Promise<void> {
-    const { hasCatchUp, hasRecords, hasRangeRetry, hasRunDetails } = this.contents;
+    const { hasCatchUp, hasRecords, hasRangeRetry, hasRunDetails, hasKeptErrors } = this.contents;
     if (hasCatchUp) assert((await locks.resolveJob('Resolved.run')) && (await locks.retryJob('Retried.run')));
     if (hasRecords) assert(await locks.pauseJob('Paused.run', 'operations'));
     const range = { at: at('02:00'), until: at('03:00'), ifIncomplete: true } as const;
     if (hasRangeRetry) assert(await locks.retryJob('Hourly.run', range));
     if (hasRunDetails) assert.equal(await locks.runJob('ByHand.run'), 'requested');
+    if (!hasKeptErrors) return;
+    assert.equal(await locks.runJob('LoopByHand.run'), 'requested');
+    assert(await locks.pauseJob('RunInPause.run', 'operations'));
+    assert.equal(await locks.runJob('RunInPause.run', { evenIfPaused: true }), 'requested');
   }
 
   async #start(providers: Type[]): Promise<Instance> {

@@ -7,7 +7,6 @@ import { at, restoreClock, setClock } from './clock.js';
 import { readDump, type Dump, type Entry } from './dump-file.js';
 import { jobsAfterMigration, jobsOfDump, newNameOfHourly, owedRuns, summarize, timeOf } from './expected-jobs.js';
 import { contentsOf, FORMATS, STORE_NAMES, type Contents, type StoreName } from './formats.js';
-import { MARKER_AND_ORIGIN } from './servers/redis.js';
 import { api, startStore, type Store } from './stores.js';
 
 const STALE = { code: 'STALE_TOKEN' };
@@ -24,6 +23,8 @@ afterAll(async () => {
   restoreClock();
   await Promise.all([...stores.values()].map((store) => store.stop()));
 });
+
+const valueOf = (entries: readonly Entry[], key: string) => entries.find(({ redis }) => redis === key)!['value'];
 
 /** Uses the store in a process that has no job. */
 async function asOperator(store: Store, use: (locks: LockManager) => Promise<void>): Promise<void> {
@@ -129,9 +130,50 @@ async function expectKnownServer(store: Store, dump: Dump): Promise<void> {
   } finally {
     await instance.close();
   }
-  const select = (entries: readonly Entry[]) => entries.filter(({ redis }) => MARKER_AND_ORIGIN.test(redis));
-  expect(select(dump.entries)).toHaveLength(2);
-  expect(select(await store.save())).toEqual(select(dump.entries));
+  const saved = await store.save();
+  expect(valueOf(saved, 'lock:marker')).toBe(valueOf(dump.entries, 'lock:marker'));
+  // A roll call puts a zero before the origin.
+  expect(valueOf(saved, 'lock:origin')).toBe(valueOf(dump.entries, 'lock:origin').replace(/^0?/, '0'));
+}
+
+/** The instances of the dump still count, and none of them is taken for a release without a roll call. */
+async function expectRoster(store: Store, dump: Dump): Promise<void> {
+  const { entries, origin, wasOpen } = valueOf(dump.entries, 'lock:roster').$json;
+  expect(valueOf(dump.entries, 'lock:origin')).toBe(`0${origin}`);
+  const instances = Object.entries<number>(entries).filter(([, untilMs]) => untilMs > Number(at('04:11')));
+  expect(instances).not.toEqual([]);
+  await asOperator(store, async (locks) => {
+    await locks.withLock('new', async () => undefined);
+    const roster = valueOf(await store.save(), 'lock:roster').$json;
+    expect(roster).toMatchObject({ origin, wasOpen, entries: Object.fromEntries(instances) });
+    expect(Object.keys(roster.entries).filter((id) => !(id in entries))).toHaveLength(1);
+    expect(roster.hasOldRelease).toBeFalsy();
+  });
+}
+
+/** Only the owner says that a forced release must free the other spelling too, and only the ticket names that key. */
+async function expectSpellings(locks: LockManager, { encodedTicket }: Dump, store: StoreName): Promise<void> {
+  const areLocked = (name: string) =>
+    Promise.all([`${name}:a%3Ab:c`, `${name}:a:b:c`].map(async (key) => (await locks.inspect(key)).locked));
+  expect(await areLocked('report')).toEqual([true, true]);
+  // With a fallback, the key of a stopped instance has another owner on PostgreSQL, which lacks that flag.
+  if (store !== 'fallback') {
+    await locks.forceRelease('report:a%3Ab:c');
+    expect(await areLocked('report')).toEqual([false, false]);
+  }
+  if (!encodedTicket) return;
+  expect(await areLocked('upload')).toEqual([true, true]);
+  await (await locks.resume(encodedTicket)).release();
+  expect(await areLocked('upload')).toEqual([false, false]);
+}
+
+/** The history still has the error of `GivenUp`, so no report would show that its copy is gone. */
+async function expectKeptErrorAndDoubts(locks: LockManager): Promise<void> {
+  const { attention } = (await locks.scheduledJobs.read()).find(({ status }) => status.name === 'GivenUp.run')!;
+  const error = { time: Number(at('01:00')), message: 'The work has failed. (cause: TypeError E42)' };
+  expect(attention.keptErrors).toContainEqual(expect.objectContaining(error));
+  for (const name of ['Doubted.run', 'RetryDoubted.run'])
+    await expect(locks.retryJob(name, { at: at('04:00'), ifIncomplete: true })).rejects.toThrow('it is unknown');
 }
 
 /** A marker keeps an interval from running again, and another one keeps `a%3Ab` from counting as `a:b`. */
@@ -167,11 +209,13 @@ describe.each(FORMATS)('A dump of the format %s', (format) => {
     it.concurrent.each(names)('keeps its fences and its ticket on %s', async (name) => {
       const [store, dump] = [stores.get(name)!, readDump(format, name)];
       await store.load(dump.entries);
+      if (contentsOf(format, name).hasRoster) await expectRoster(store, dump);
       if (contentsOf(format, name).hasOrigin) await expectKnownServer(store, dump);
       await expectGuardedWrites(store);
       await asOperator(store, async (locks) => {
         await expectRisingToken(locks, dump.token);
         if (contentsOf(format, name).hasTicket) await expectTicket(locks, dump.ticket!);
+        if (contentsOf(format, name).hasSpellings) await expectSpellings(locks, dump, name);
       });
     });
   });
@@ -186,6 +230,7 @@ describe.each(FORMATS)('A dump of the format %s', (format) => {
         if (!contents.hasJobs) return;
         await expectMarkers(locks, contents);
         await expectJobs(locks, contents, jobs);
+        if (contents.hasKeptErrors) await expectKeptErrorAndDoubts(locks);
       };
       await store.load(dump.entries);
       await asOperator(store, (locks) => expectData(locks, jobsOfDump(contents)));

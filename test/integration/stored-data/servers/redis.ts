@@ -6,10 +6,12 @@ import type { ServerData } from './server-data.js';
 
 /** Such a key has several logs, each of which begins with its expiry on the clock of the server. */
 const LOGS = /\{%log\}:\d+$/;
-/** These keys have times on the clock of the server, in ms. The origin also names the process of the server. */
-export const MARKER_AND_ORIGIN = /^lock:(marker|origin)$/;
+/** These keys have times on the clock of the server, in ms. All but the marker also name the process of the server. */
+const SERVER_STATE = /^lock:(marker|origin|roster)$/;
 
-const shiftTimes = (text: string, ms: number): string => text.replace(/\b\d{13}\b/g, (time) => `${Number(time) + ms}`);
+/** The zero that a roll call puts before the origin is no part of its time. */
+const shiftTimes = (text: string, ms: number): string =>
+  text.replace(/(?<=\b0?)[1-9]\d{12}\b/g, (time) => `${Number(time) + ms}`);
 
 export class RedisData implements ServerData {
   readonly client: Redis;
@@ -38,10 +40,9 @@ export class RedisData implements ServerData {
   async #read(key: string): Promise<Entry> {
     if ((await this.client.type(key)) === 'hash') return { hash: await this.client.hgetall(key) };
     const value = await this.client.get(key);
-    // The zero that a roll call puts before the origin is no part of its time.
-    if (MARKER_AND_ORIGIN.test(key))
+    if (SERVER_STATE.test(key))
       return {
-        value: shiftTimes(value!.replace(/^0(?=\d)/, ''), clockOffsetMs()).replace(await this.runId(), '<run id>'),
+        value: shiftTimes(value!, clockOffsetMs()).replace(await this.runId(), '<run id>'),
       };
     if (!LOGS.test(key)) return { value };
     return { logs: mapValues(JSON.parse(value!), ([expiry, ...log]) => [fromServerTime(expiry), ...log]) };
@@ -51,7 +52,7 @@ export class RedisData implements ServerData {
     await this.client.flushall();
     for (const { redis: key, expiresAt, value, hash, logs } of entries.filter((entry) => 'redis' in entry)) {
       const storedLogs = logs && mapValues(logs, ([expiry, ...log]) => [toServerTime(expiry), ...log]);
-      const text = MARKER_AND_ORIGIN.test(key)
+      const text = SERVER_STATE.test(key)
         ? shiftTimes(value, -clockOffsetMs()).replace('<run id>', await this.runId())
         : (value ?? JSON.stringify(storedLogs));
       await (hash ? this.client.hset(key, hash) : this.client.set(key, text));
