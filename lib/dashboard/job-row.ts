@@ -8,7 +8,9 @@ import { explainIncomplete } from '../jobs/reporting/texts/incomplete-runs.js';
 import { describeHangingRun, describeOtherGivenUpRuns } from '../jobs/reporting/texts/job-report.js';
 import { describeRange } from '../jobs/reporting/texts/incomplete-runs.js';
 import { explainOverdue } from '../jobs/reporting/texts/overdue-jobs.js';
-import { findRun, situationOfRun, waitsForResume, type RunSituation } from '../jobs/reporting/run-situation.js';
+import { findUnlistedRun } from '../jobs/reporting/last-run.js';
+import { findOpenError } from '../jobs/reporting/texts/open-errors.js';
+import { situationOfRun, waitsForResume, type RunSituation } from '../jobs/reporting/run-situation.js';
 import { isUnattended, type JobRun } from '../jobs/reporting/job-status.js';
 import { MAX_LOG_ENTRIES } from '../stores/support/shared-logs.js';
 import { summarizeProblem } from './problem-summary.js';
@@ -26,6 +28,7 @@ export function toJobRow(job: ReportedJob, commandFlags: string): JobRow {
   const hasRetry = waitsForResume(job) && (incomplete?.retry === 'requested' || Boolean(job.requested ?? job.retrying));
   const activity = findActivity(job);
   const errorMessage = findErrorMessage(job);
+  const unlistedRun = findUnlistedRun(job);
   const zone = job.record && findCurrentSchedule(job.record)?.zone;
   return {
     name,
@@ -36,6 +39,7 @@ export function toJobRow(job: ReportedJob, commandFlags: string): JobRow {
     ...(activity && { activity }),
     ...(nextAt ? { nextAt: nextAt.getTime() } : {}),
     ...(lastSuccess ? { lastSuccess: lastSuccess.getTime() } : {}),
+    ...(unlistedRun && { unlistedRun: { ...unlistedRun, startedAt: unlistedRun.startedAt.getTime() } }),
     ...(paused && { paused: { by: paused.by, since: paused.since.getTime(), ...(hasRetry && { hasRetry }) } }),
     ...(summary && { summary }),
     ...(errorMessage && { errorMessage }),
@@ -84,8 +88,9 @@ function findActivity({ record }: ReportedJob): JobRow['activity'] {
 
 function findErrorMessage(job: ReportedJob): string | undefined {
   const { hanging, incomplete, runs } = job;
-  const run = incomplete ? findRun(job, incomplete) : runs[0];
-  return run && !hanging ? describeErrorOf(run) : undefined;
+  if (hanging) return undefined;
+  if (incomplete) return findOpenError(job, incomplete);
+  return runs[0] && !findUnlistedRun(job) ? describeErrorOf(runs[0]) : undefined;
 }
 
 function isOpenProblem({ key, result, scheduledAt }: JobRun, { notDone = [] }: ReportedJob): boolean {
