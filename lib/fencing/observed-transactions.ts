@@ -26,7 +26,10 @@ export function requireEnd(transaction: ObservedTransaction): ObservedTransactio
 
 /** Returns the transactions among the arguments of a call. */
 export function findInArguments(args: readonly unknown[]): ObservedTransaction[] {
-  return args.flatMap((argument) => (isObject(argument) ? (findTransaction(argument, readTransaction) ?? []) : []));
+  return args
+    .filter(isObject)
+    .map((argument) => findTransaction(argument, readTransaction))
+    .filter((found) => found !== undefined);
 }
 
 /** Returns a function that asks these providers for the transactions of the running code. */
@@ -40,7 +43,11 @@ export function createProviderSearch(providers: readonly unknown[]): () => Obser
     const source = ignoringErrors(() => findContextSource(provider));
     return source ? [() => source.read!(provider, readKnownTransaction)] : [];
   });
-  return () => searches.flatMap((search) => ignoringErrors(search) ?? []).map(requireEnd);
+  return () =>
+    searches
+      .map(ignoringErrors)
+      .filter((found) => found !== undefined)
+      .map(requireEnd);
 }
 
 /** Tells the running work in which transaction it claims its lock. Undefined if that needs no wait. */
