@@ -79,6 +79,19 @@ describe('The text of a busy key', () => {
     expect(error.fullMessage).toContain('at 1970-01-01 00:00:30 UTC');
   });
 
+  it('is shown by loggers, also in the cause of another error', () => {
+    const cause = new LockBusyError(KEY, 1000, 0, { holder });
+    expect(inspect(new Error('failed', { cause }))).toContain(`situation: 'Lock "${KEY}" is held by`);
+  });
+
+  it('falls back to the message in a copy without symbols', () => {
+    const error = new LockBusyError(KEY, 1000, 0, { holder });
+    const copy = Object.create(LockBusyError.prototype);
+    for (const name of Object.getOwnPropertyNames(error))
+      Object.defineProperty(copy, name, Object.getOwnPropertyDescriptor(error, name)!);
+    expect(String(copy)).toBe(`LockBusyError: ${error.message}`);
+  });
+
   it('is in a copy of the error, and can be read through a proxy and from a frozen error', () => {
     const error = Object.freeze(new LockBusyError(KEY, 1000, 0, { holder }));
     for (const view of [{ ...error }, JSON.parse(JSON.stringify(error)), new Proxy(error, {})])
