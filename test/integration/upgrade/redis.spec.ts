@@ -94,13 +94,18 @@ describe('The pause after a restart of one Redis', () => {
     },
   );
 
-  it.each([{}, { quarantine: 0 }])(
-    'stays for an old instance whose traces a flush has deleted: %j',
-    async (options) => {
+  it.each([
+    [{}, false],
+    [{ quarantine: 0 }, false],
+    [{}, true],
+  ])(
+    'stays for an old instance whose traces a flush has deleted: %j (its scripts too: %s)',
+    async (options, dropsScripts) => {
       const own = await rollCall.startRedis();
       const proxy = await rollCall.startProxy(own);
       await openOld(proxy.url(), options);
       await on(own, (redis) => redis.flushall());
+      if (dropsScripts) await on(own, (redis) => redis.script('FLUSH'));
       const instance = await rollCall.open(own.url);
       await rollCall.settle();
       proxy.cut();
@@ -126,7 +131,7 @@ describe('The pause after a restart of one Redis', () => {
     const instance = await rollCall.open(own.url);
     await own.restart();
     await rollCall.expectFullPause(instance);
-    expect(instance.log).toContainEqual(expect.stringContaining('set `allUpgraded: true`'));
+    expect(instance.log).toContainEqual(expect.stringContaining('start one with `allUpgraded: true`'));
 
     await rollCall.open(own.url, { allUpgraded: true });
     await rollCall.expectEarlyEnd(instance);

@@ -9,7 +9,7 @@ export type Outlook = 'early end' | 'old release' | undefined;
 const OUTLOOKS = {
   'early end': ' The pause ends sooner if all instances reclaim their locks.',
   'old release':
-    ' The pause could end sooner, but version 0.10.0 or earlier has used this Redis. Once no such instance runs any more, set `allUpgraded: true`.',
+    ' The pause could end sooner, but version 0.10.0 or earlier may have used this Redis. Once no such instance runs any more, start one with `allUpgraded: true`.',
 };
 
 /** Logs the quarantines of the nodes of one store. Those that are found at startup share one line. */

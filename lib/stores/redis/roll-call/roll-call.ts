@@ -89,6 +89,8 @@ export class RollCall {
   #wantedMs = 0;
   #reclaims = 0;
   #hasClockOfServer = false;
+  /** Whether the last two check-ins have both created the roster, as on a server that evicts it at once. */
+  #losesRoster = false;
   #writeBack: { readonly origin: string; isDone: boolean } | undefined;
 
   constructor(
@@ -167,9 +169,10 @@ export class RollCall {
   /** Returns whether `reclaim` must follow, before any other reply counts. */
   checkedIn(sent: SentCheckIn, origin: string, roster: Roster, isLoss: boolean): boolean {
     const isNewOrigin = origin !== this.#copy?.origin;
+    this.#losesRoster = roster.isNew && this.#copy?.roster.isNew === true;
     this.#copy = { roster, origin, sent };
     for (const [id, message] of this.#heard) if (message <= sent.messages) this.#heard.delete(id);
-    if (this.#mayMissOldRelease) this.listener.checkInIsDue();
+    if (this.#mayMissOldRelease) this.#checkInAgain();
     if (this.covers(this.#wantedMs)) this.#wantedMs = 0;
     const mayReclaim = roster.mayReclaim && !this.listener.hasFallback();
     // A flush may be deliberate, so a later restart must not bring these locks back.
@@ -208,10 +211,10 @@ export class RollCall {
     return mayBeUndone || (isFromHolder(request) && reply?.status === 'no') ? OVERTOOK_RECLAIM : undefined;
   }
 
-  /** Removes the entry of this instance, unless it still has a lock or a `minHold`. */
+  /** Removes the entry of this instance, unless it still has a lock or a `minHold`, or its tokens may be ahead. */
   async leave(): Promise<void> {
     const { id, root } = this.settings;
-    if (!this.#copy || this.grants.findValid().length > 0) return;
+    if (!this.#hasClockOfServer || this.grants.findValid().length > 0) return;
     await this.client.eval(LEAVE, 1, rosterName(root), id);
   }
 
@@ -280,7 +283,12 @@ export class RollCall {
     if (message === JOINED + this.settings.id || (message === undefined && !this.#isListening())) return;
     this.#messages++;
     for (const id of ids) this.#heard.set(id, this.#messages);
-    this.listener.checkInIsDue();
+    this.#checkInAgain();
+  }
+
+  /** While each check-in creates the roster, it would cause the next one. That one then waits for its timer. */
+  #checkInAgain(): void {
+    if (!this.#losesRoster) this.listener.checkInIsDue();
   }
 }
 

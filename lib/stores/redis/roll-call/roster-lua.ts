@@ -15,7 +15,7 @@ import { CLOCK, fenceLifetime } from '../node/lua.js';
 
 /**
  * The SHA1 of the script with which those releases write `protocol`. A flush deletes their traces, and leaves them
- * connected. But the server keeps the script, so running it restores the trace, and fails if they have never connected.
+ * connected. But it keeps the script, so running that restores the trace, and fails if they have never connected.
  */
 export const OLD_PROTOCOL_SCRIPT = '6c2e57935903ab3b602eba87324d4705c3b8999c';
 
@@ -90,7 +90,13 @@ local pauseEndMs = math.max(startedMs, runSince) + me.quarantineMs
 if hasChanged then for id in string.gmatch(me.copy, '%S+') do enter(id, pauseEndMs) end end
 if mayBeFlushed or (isPaused and isFirstOnOrigin and not knownData) then enter('${UNKNOWN}', pauseEndMs) end
 
-local hasTrace = oldOrigin and string.sub(oldOrigin, 1, 1) ~= '0'
+-- After a flush, only its script shows an old release. If scripts are gone too, nothing proves that none is connected.
+local function hasLostAllTraces()
+  local stats = redis.pcall('INFO', 'all')
+  local function has(pattern) return type(stats) == 'string' and string.find(stats, pattern .. '[1-9]') end
+  return has('cmdstat_flush%a+:calls=') and (has('cmdstat_script|flush:calls=') or has('evicted_scripts:'))
+end
+local hasTrace = oldOrigin and string.sub(oldOrigin, 1, 1) ~= '0' or not oldRoster and not knownData and hasLostAllTraces()
 local hasProtocol = me.readsProtocol and redis.call('GET', KEYS[4]) == '1'
 if me.forgetsOldRelease then
   if hasProtocol then redis.pcall('DEL', KEYS[4]) end

@@ -1,5 +1,6 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { Redis } from 'ioredis';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { LockUnavailableError } from '../../../../lib/common/errors.js';
 import { failureBehind } from '../../../../lib/common/node-failure.js';
 import { systemRuntime, type Runtime } from '../../../../lib/common/runtime.js';
@@ -115,6 +116,26 @@ describe('The pause after a restart', () => {
     },
   );
 
+  it('stays if an instance whose clock is ahead has just left', async () => {
+    const server = await startRedis();
+    const { runtime, suspend } = suspendable();
+    suspend(10_000);
+    const instance = await open(server.url);
+    await (await open(server.url, {}, (options) => connectRedis(options, runtime))).store.close();
+    await settle();
+    await server.restart();
+    await expectFullPause(instance);
+  });
+
+  it('ends early on a server that was flushed before its first use', async () => {
+    const server = await startRedis();
+    await on(server, (redis) => redis.flushall());
+    const instance = await open(server.url);
+    await settle();
+    await server.restart();
+    await expectEarlyEnd(instance);
+  });
+
   it('stays until each instance has written its other data back', async () => {
     const server = await startRedis();
     const instance = await open(server.url);
@@ -163,6 +184,19 @@ describe('The entry of an instance', () => {
     await on(server, (redis) => redis.config('SET', 'maxmemory', '1'));
     expect(await store.renew('report', 'holder', 7_200_000)).toBe(true);
     expect(Math.max(...(await readEntries(server)))).toBeGreaterThan(7_200_000);
+  });
+
+  it('is not written in a loop while Redis evicts it at once', async () => {
+    const server = await startRedis({ args: ['--maxmemory-policy', 'allkeys-lru'] });
+    await open(server.url, { allowEviction: true, quarantine: 30 });
+    await on(server, async (redis) => {
+      await redis.config('SET', 'maxmemory', '1');
+      await redis.config('RESETSTAT');
+      await redis.call('CLIENT', 'KILL', 'TYPE', 'normal');
+    });
+    await sleep(2000);
+    const stats = await on(server, (redis) => redis.info('commandstats'));
+    expect(Number(/cmdstat_eval:calls=(\d+)/.exec(stats)![1])).toBeLessThan(30);
   });
 
   it('is renewed once for 200 calls after a long freeze', async () => {
