@@ -1,6 +1,7 @@
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import { LockManager, MemoryStore, ScheduledTime, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
+import { formatOpenError } from '../../../../lib/cli/job-commands.js';
 import { toJobRow } from '../../../../lib/dashboard/job-row.js';
 import { LONGEST_ENTRY } from '../../../../lib/jobs/storage/job-events.js';
 import { MAX_LOG_ENTRIES } from '../../../../lib/stores/support/shared-logs.js';
@@ -60,6 +61,18 @@ describe.each([
       await pass(500);
     }
     expect(await readMessage()).toBeUndefined();
+  });
+
+  it('has the same error as the command line, which names it only if its table lacks it', async () => {
+    const readLine = async (): Promise<string> => {
+      const [job] = await new LockManager(store).scheduledJobs.read();
+      return formatOpenError({ ...job!.status, ...job!.attention });
+    };
+    await start(ALL, (run) => run < 25 && new Error(run === 0 ? 'No template' : 'Later'));
+    await passRun(2);
+    expect(await readLine()).toBe('');
+    await passRun(25);
+    expect([await readMessage(), await readLine()]).toEqual(['No template', expect.stringMatching(/: No template\n$/)]);
   });
 
   it('has an error of a range, whichever part of it is left, in a log of limited size', async () => {
