@@ -84,7 +84,7 @@ export function describeStalledHolder(stalled: StalledHolder, wallMs: number, co
     `a renewal is due every ${formatDuration(ttlMs / RENEWALS_PER_TTL)}, and none has arrived for ${formatDuration(silentMs)}. ` +
     `Without one, the key stays taken until ${formatEnd(wallMs + remainingMs)}. ` +
     `If that process has ended, \`node_modules/.bin/nestjs-fenced-lock release${toReleaseArguments(key, commandFlags)}\` frees it earlier. ` +
-    'Confirm only if the command still names that process. Other keys of that process are not reported.'
+    'Confirm only if the command still names that process. Its other keys are not reported, but the command `ls` lists them.'
   );
 }
 
