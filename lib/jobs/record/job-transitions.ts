@@ -259,7 +259,7 @@ export function resumed(record: JobRecord, now: number): JobRecord {
 /** Records that all incomplete runs before `settledBefore` have been reported. */
 export function settled(record: JobRecord, settledBefore: number, now: number): JobRecord {
   const ledger = toLedger(record, record.ledger ? [record.ledger] : [], settledBefore);
-  const outcomes = toOutcomes(record, record.outcomes ? [record.outcomes] : [], settledBefore);
+  const outcomes = toOutcomes({ ...record, ledger }, record.outcomes ? [record.outcomes] : [], settledBefore);
   return merge(record, [{ settledBefore, ledger, outcomes }], now);
 }
 

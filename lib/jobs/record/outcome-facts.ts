@@ -9,13 +9,14 @@ import {
   pausedSpansOf,
   scheduleIdOf,
   type JobRecord,
+  type RequestedRun,
 } from './job-record.js';
 import { contains, spanAt } from './span.js';
-import { mergeOutcomes } from './outcome-merge.js';
+import { mergeOutcomes, overlay } from './outcome-merge.js';
 import { Scopes } from './outcome-scopes.js';
 import { isNotDone } from './outcomes.js';
 import type { Outcome, Outcomes, OutcomeSpan } from './outcomes.js';
-import { hasFailure, type TimeEntry } from './time-entry.js';
+import { hasFailure, tokenOf, type TimeEntry } from './time-entry.js';
 
 /* Turns the entries, requests and decisions of a record into outcomes, which outlast them. */
 
@@ -38,11 +39,19 @@ export function toOutcomes(record: JobRecord, copies: readonly Outcomes[], keptF
   );
   const spans = [...toEntrySpans(record, entries, keptFrom), ...findRequestSpans(record), ...findDecidedSpans(record)];
   const severalKeysUntil = findTimeWithSeveralKeys(record);
-  return mergeOutcomes(
-    [...copies, { keptFrom: 0, spans, severalKeysUntil }],
-    record.forgottenAt,
-    new Scopes(record.schedules),
-  );
+  const all = [...copies, { keptFrom: 0, spans, severalKeysUntil }];
+  const scopes = new Scopes(record.schedules);
+  const merged = mergeOutcomes(all, record.forgottenAt, scopes);
+  if (!merged) return undefined;
+  const lasting = all
+    .flatMap((copy) => copy.spans)
+    .filter((span) => span.last < merged.keptFrom && correctsLedger(record, span));
+  return { ...merged, spans: [...overlay(lasting, scopes), ...merged.spans] };
+}
+
+/** The ledger knows no doubt, and would call the time failed or lost again once its outcome is dropped. */
+function correctsLedger({ ledger }: JobRecord, span: OutcomeSpan): boolean {
+  return span.token !== undefined && (ledger?.open ?? []).some((open) => !open.isSummary && contains(open, span));
 }
 
 /**
@@ -72,7 +81,8 @@ function mayBeOfOtherKey(copies: readonly Outcomes[], time: number): boolean {
   if (copies.every(({ severalKeysUntil = 0 }) => severalKeysUntil < time)) return false;
   return copies
     .flatMap(({ spans }) => spans)
-    .some((span) => (span.outcome === 'failed' || span.outcome === 'lost') && contains(span, spanAt(time)));
+    .filter(({ outcome, token }) => outcome === 'failed' || outcome === 'lost' || token !== undefined)
+    .some((span) => contains(span, spanAt(time)));
 }
 
 /** @param keptFrom the outcome of an earlier execution that still runs is unknown, until its end is stored */
@@ -84,31 +94,47 @@ export function toEntrySpans(record: JobRecord, entries: readonly TimeEntry[], k
     if (time >= keptFrom && open.some(({ state }) => state === 'running')) return [];
     const outcome = resultOf(open);
     const wasNotDue = isInPause(record, time) && open.every(({ executions }) => executions === 0);
-    return wasNotDue ? [] : [{ ...spanAt(time), outcome, schedule, count: 1 }];
+    const tokens = open.filter(({ type }) => type === 'method').map(tokenOf);
+    const order = tokens.length > 0 && hasHadDoubt(record, time) && { token: Math.max(...tokens) };
+    return wasNotDue ? [] : [{ ...spanAt(time), outcome, schedule, count: 1, ...order }];
   });
 }
 
 /** A failure counts also after a further execution was interrupted, because it has left the marks of its time. */
 function resultOf(open: readonly TimeEntry[]): Outcome {
   if (open.some(({ state }) => state === 'running')) return 'unknown';
-  if (open.every((entry) => entry.type === 'method' && entry.state === 'lost' && entry.isInDoubt)) return 'unknown';
+  if (open.some(mayHaveEndedUnseen)) return 'unknown';
   if (open.every((entry) => entry.type === 'call' && entry.cause === 'busy')) return 'unknown';
   if (open.some(hasFailure)) return 'failed';
   if (open.some(({ executions }) => executions > 0)) return 'lost';
   return open.some(({ state }) => state === 'skipped') ? 'skipped' : 'missed';
 }
 
+function mayHaveEndedUnseen(run: TimeEntry | RequestedRun): boolean {
+  return run.state === 'lost' && 'isInDoubt' in run && run.isInDoubt === true;
+}
+
+/** Only the results of such a time get a token, because spans with different tokens can't be joined. */
+function hasHadDoubt({ times, requests = [], outcomes }: JobRecord, time: number): boolean {
+  return (
+    [...times, ...requests].some((run) => run.time === time && mayHaveEndedUnseen(run)) ||
+    (outcomes?.spans ?? []).some(({ first, token }) => first === time && token !== undefined)
+  );
+}
+
 export function findRequestSpans(record: JobRecord): OutcomeSpan[] {
   const { requests = [], outcomes } = record;
   const current = findCurrentSchedule(record);
-  return requests.flatMap(({ time, state, isInDoubt }): OutcomeSpan[] => {
+  return requests.flatMap((request): OutcomeSpan[] => {
+    const { time, state, token } = request;
     if (state === 'done' || state === 'resolved') return [{ ...spanAt(time), outcome: state }];
     if (state !== 'failed' && state !== 'lost') return [];
     const known = outcomes?.spans.find((span) => contains(span, spanAt(time)));
     const schedule = known?.schedule ?? (current && scheduleIdOf(current));
-    const outcome = state === 'lost' && isInDoubt ? 'unknown' : state;
+    const outcome = mayHaveEndedUnseen(request) ? 'unknown' : state;
+    const order = hasHadDoubt(record, time) && { token };
     // A request has its own warning.
-    return [{ ...spanAt(time), outcome, schedule, count: 1, isNamed: true }];
+    return [{ ...spanAt(time), outcome, schedule, count: 1, isNamed: true, ...order }];
   });
 }
 

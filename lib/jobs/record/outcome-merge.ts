@@ -48,6 +48,8 @@ export function overlay(spans: readonly OutcomeSpan[], scopes: Scopes): OutcomeS
 /** Sorts the span that counts to the front. It compares every field, so that all instances get the same result. */
 function compareSpans(one: OutcomeSpan, other: OutcomeSpan): number {
   return (
+    Number(isFinal(other)) - Number(isFinal(one)) ||
+    (other.token ?? -1) - (one.token ?? -1) ||
     OUTCOMES.indexOf(other.outcome) - OUTCOMES.indexOf(one.outcome) ||
     Number(other.isNamed ?? 0) - Number(one.isNamed ?? 0) ||
     rankOfForm(one) - rankOfForm(other) ||
@@ -58,6 +60,10 @@ function compareSpans(one: OutcomeSpan, other: OutcomeSpan): number {
     Number(one.hasMore ?? 0) - Number(other.hasMore ?? 0) ||
     (other.count ?? 0) - (one.count ?? 0)
   );
+}
+
+function isFinal({ outcome }: OutcomeSpan): boolean {
+  return outcome === 'done' || outcome === 'resolved';
 }
 
 function rankOfForm({ first, last, schedule, scope }: OutcomeSpan): number {
@@ -91,7 +97,8 @@ function isAlike(one: OutcomeSpan, other: OutcomeSpan): boolean {
     one.outcome === other.outcome &&
     one.schedule === other.schedule &&
     one.isNamed === other.isNamed &&
-    one.scope === other.scope
+    one.scope === other.scope &&
+    one.token === other.token
   );
 }
 

@@ -45,12 +45,17 @@ export interface OutcomeSpan extends Span {
   readonly isNamed?: boolean | undefined;
   /** The span speaks only for the times of these schedules. Without it, the span speaks for each moment. */
   readonly scope?: string | undefined;
+  /**
+   * The fencing token of the execution that has this result. Only a time that has had a run in doubt has one. Unless that
+   * time is done or resolved, the highest token counts, because no earlier failure may hide a possible completion.
+   */
+  readonly token?: number | undefined;
 }
 
 export type NotDoneSpan = OutcomeSpan & { readonly outcome: NotDoneResult };
 
 export interface Outcomes {
-  /** The outcomes of earlier times are dropped. */
+  /** The outcomes of earlier times are dropped, except for those with a `token` whose time is open in the ledger. */
   readonly keptFrom: number;
   /** Sorted by time, and without overlaps. A job that has never had a problem has one span. */
   readonly spans: readonly OutcomeSpan[];

@@ -49,21 +49,21 @@ export function isHandled(record: JobRecord, time: number): boolean {
 /** Returns the outcomes of all known times, oldest first. */
 export function findOutcomes(record: JobRecord): OutcomeSpan[] {
   if (!keepsOutcomes(record)) return [];
-  const stored = record.outcomes?.spans ?? [];
+  const { spans: stored = [], keptFrom = 0 } = record.outcomes ?? {};
   const recent = toEntrySpans(record, record.times, 0).map((span): OutcomeSpan => {
     const outcome = isNotDone(span) && findFinalOutcome(record, span.first);
     return outcome ? { ...spanAt(span.first), outcome } : span;
   });
   // The ledger reaches further back. A summary is no range of the list, because it can be resolved only as a whole.
   const givenUp = givenUpSpansOf(record)
-    .filter((span) => !span.isSummary && !stored.some((other) => overlaps(span, other)))
+    .filter((span) => !span.isSummary && !stored.some((other) => other.last >= keptFrom && overlaps(span, other)))
     .map(toOutcomeSpan);
   return overlay([...stored, ...recent, ...givenUp], new Scopes(record.schedules));
 }
 
 /** Returns the ranges of scheduled times that are neither completed nor resolved, oldest first. */
 export function findNotDoneSpans(record: JobRecord): NotDoneSpan[] {
-  const spans = findOutcomes(record).map((span) => ({ ...span, isNamed: undefined }));
+  const spans = findOutcomes(record).map((span) => ({ ...span, isNamed: undefined, token: undefined }));
   return overlay(spans, new Scopes(record.schedules)).filter(isNotDone);
 }
 
@@ -111,15 +111,7 @@ export function withoutDecisions(record: JobRecord): JobRecord {
 /** Whether this span has times that a run may have completed without a trace. */
 export function hasUnknownTimes(record: JobRecord, span: Span): boolean {
   const spans = [...findOutcomes(record), ...givenUpSpansOf(record).map(toOutcomeSpan)];
-  const unknown = [...spans.filter(({ outcome }) => outcome === 'unknown'), ...findTimesInDoubt(record)];
-  return unknown.some((each) => overlaps(each, span));
-}
-
-/** Returns the times whose last run may have ended unseen. The outcomes can still list their earlier failure. */
-export function findTimesInDoubt(record: JobRecord): Span[] {
-  return [...record.times, ...(record.requests ?? [])]
-    .filter(({ time, state }) => state === 'lost' && isLastRunInDoubt(record, time) && !findFinalOutcome(record, time))
-    .map(({ time }) => spanAt(time));
+  return spans.some((each) => each.outcome === 'unknown' && overlaps(each, span));
 }
 
 /** Whether the schedule has times in this span, and none of them has a known result, as before the first deployment. */
@@ -178,7 +170,6 @@ function hasOpenPart({ label, outcomes }: JobRecord, entries: readonly TimeEntry
 }
 
 function openOutcomeOf(record: JobRecord, time: number): Outcome {
-  if (isLastRunInDoubt(record, time)) return 'unknown';
   const hasEntry = record.times.some((entry) => entry.time === time);
   // A request and the ledger can outlast the stored outcome of their time.
   const spans = [...findOutcomes(record), ...findRequestSpans(record), ...givenUpSpansOf(record).map(toOutcomeSpan)];
@@ -194,13 +185,6 @@ function openOutcomeOf(record: JobRecord, time: number): Outcome {
   // No instance has come to this time yet, as during a downtime or a pause, or its run has not ended.
   const isAhead = time >= nextAt && record.schedules.every(({ lastRun = 0 }) => lastRun < time);
   return isAhead || hasEntry ? 'missed' : 'unknown';
-}
-
-/** The stored outcome of an earlier failure must not hide that a later run may have completed the time. */
-function isLastRunInDoubt({ times, requests = [] }: JobRecord, time: number): boolean {
-  const entries = times.filter((entry) => entry.type === 'method');
-  const last = [...entries, ...requests].findLast((run) => run.time === time && run.state !== 'waiting');
-  return last?.state === 'lost' && last.isInDoubt === true;
 }
 
 /** A summary includes completed times. */

@@ -14,7 +14,7 @@ import {
 import type { Execution } from './job-transitions.js';
 import { contains, spanAt, subtract, within, type Span } from './span.js';
 import { isNotDone, type OutcomeSpan } from './outcomes.js';
-import { findNotDoneSpans, findOutcomes, findTimesInDoubt } from './past-runs.js';
+import { findNotDoneSpans, findOutcomes } from './past-runs.js';
 import { merge } from './record-merge.js';
 import { findDisplacedRequest, findRequest, findRequests, requested, requestStarted } from './requested-runs.js';
 import type { TimeEntry } from './time-entry.js';
@@ -59,13 +59,13 @@ export function findRemainingSpans(record: JobRecord, retry: RangeRetry): Span[]
   // The operator has not checked the delayed runs, so none that has started is repeated.
   const unstarted = open.filter(({ outcome }) => outcome === 'missed' || outcome === 'skipped');
   const delayed = delayedSpansOf(retry).flatMap((span) => within(unstarted, span));
-  return withoutPossibleCompletions(record, [...within(open, retry), ...delayed]);
+  return withoutCompletedRequests(record, [...within(open, retry), ...delayed]);
 }
 
 /** Whether a retry of this range would start a run. It leaves out unknown runs, and those of a replaced schedule. */
 export function hasRetryableRuns(record: JobRecord, range: Span): boolean {
   const open = findRetryableOutcomes(record, scheduleIdOf(currentScheduleOf(record)));
-  return withoutPossibleCompletions(record, within(open, range)).length > 0;
+  return withoutCompletedRequests(record, within(open, range)).length > 0;
 }
 
 function findRetryableOutcomes(record: JobRecord, schedule: string): OutcomeSpan[] {
@@ -75,10 +75,9 @@ function findRetryableOutcomes(record: JobRecord, schedule: string): OutcomeSpan
 }
 
 /** A request can outlast the stored outcome of its time. */
-function withoutPossibleCompletions(record: JobRecord, spans: readonly Span[]): Span[] {
+function withoutCompletedRequests(record: JobRecord, spans: readonly Span[]): Span[] {
   const completed = findRequests(record, 'done').map(({ time }) => spanAt(time));
-  const inDoubt = findTimesInDoubt(record);
-  return spans.flatMap((span) => subtract(span, [...completed, ...inDoubt]));
+  return spans.flatMap((span) => subtract(span, completed));
 }
 
 /** Returns the spans whose missed regular runs a range retry is going to start, including those behind its present run. */

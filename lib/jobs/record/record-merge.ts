@@ -168,14 +168,13 @@ function mergeRequests(
 ): RequestedRun[] | undefined {
   if (copies.length === 0) return undefined;
   // A copy lacks a flag if its writer has not learned that fact, or is a release that does not know the field.
-  const rankOf = ({ requestedAt, state, evenIfPaused = false, isInDoubt = false }: RequestedRun): number[] => [
+  const rankOf = ({ requestedAt, state, evenIfPaused = false }: RequestedRun): number[] => [
     requestedAt,
     REQUEST_STATES.indexOf(state),
     Number(evenIfPaused),
-    Number(isInDoubt),
   ];
   return groupBy(copies, ({ time }) => String(time))
-    .map((same) => highest(same, rankOf)!)
+    .map((same) => withDoubtOfCopies(highest(same, rankOf)!, same))
     .map((request) => (isAnswered(request, times, outcomes, scopes) ? { ...request, state: 'done' as const } : request))
     .sort((one, other) => one.requestedAt - other.requestedAt || one.time - other.time)
     .slice(-MOST_REQUESTS);
@@ -207,12 +206,24 @@ function mergeRangeRetries(copies: readonly RangeRetry[]): RangeRetry[] | undefi
 }
 
 function mergeTimes(copies: readonly TimeEntry[], hasChangingKey: boolean | undefined): TimeEntry[] {
+  const rankOf = (entry: TimeEntry): number[] => [
+    orderOf(entry),
+    RUN_STATES.indexOf(entry.state),
+    entry.executions,
+    entry.at,
+  ];
   return groupBy(copies, (entry) => (entry.type === 'call' ? `${entry.time} ${entry.key}` : String(entry.time)))
     .flatMap((same) => (hasChangingKey ? splitByFirstKey(same) : [same]))
-    .map((same) =>
-      highest(same, (entry) => [orderOf(entry), RUN_STATES.indexOf(entry.state), entry.executions, entry.at])!,
-    )
+    .map((same) => withDoubtOfCopies(highest(same, rankOf)!, same))
     .sort((one, other) => one.time - other.time || one.at - other.at || compareFields(one, other));
+}
+
+/** An instance that has not seen the loss of data, or a release that does not know the flag, can call the run lost. */
+function withDoubtOfCopies<Run extends TimeEntry | RequestedRun>(run: Run, copies: readonly Run[]): Run {
+  const isInDoubt = copies.some(
+    (copy) => 'isInDoubt' in copy && copy.isInDoubt && 'token' in run && copy.token === run.token,
+  );
+  return isInDoubt ? { ...run, isInDoubt } : run;
 }
 
 /** An entry without a key says that no run is known, so it counts only while no two runs have different keys. */
@@ -242,12 +253,13 @@ function compact(record: JobRecord, ledgers: readonly Ledger[], outcomes: readon
   // In an outage, a loop has an entry for each of its times, and no span.
   const innerMisses = entries.filter((entry) => entry.time <= now && !past.includes(entry));
   const dropped = { keptFrom: 0, spans: toSpansOfDroppedEntries(record, innerMisses, outcomes) };
+  const ledger = toLedger({ ...record, times: entries }, ledgers, settledBefore);
   return {
     ...record,
     times,
     settledBefore,
-    ledger: toLedger({ ...record, times: entries }, ledgers, settledBefore),
-    outcomes: toOutcomes({ ...record, times: entries }, [...outcomes, dropped], settledBefore),
+    ledger,
+    outcomes: toOutcomes({ ...record, times: entries, ledger }, [...outcomes, dropped], settledBefore),
   };
 }
 

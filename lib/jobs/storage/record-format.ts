@@ -170,6 +170,7 @@ const ITEMS = {
     isNamed: isFlag,
     hasMore: isFlag,
     scope: optional(isText),
+    token: optional(Number.isFinite),
   } satisfies Fields<OutcomeSpan>,
   kept: { keptFrom: isTime, severalKeysUntil: optional(isTime) },
   limits: { settledBefore: isTime, forgottenAt: isTime },

@@ -112,7 +112,12 @@ export function jobsOfDump(contents: Contents): Summaries {
   if (contents.hasKeptErrors) {
     const requested = { lastSuccess: '04:00', incomplete: '04:00 missed' };
     jobs['Doubted.run'] = { runs: ['04:00 lost'], incomplete: '04:00 lost', notDone: ['04:00 unknown'] };
-    jobs['RetryDoubted.run'] = { ...failed, runs: ['04:00 lost by hand', ...failed.runs], incomplete: '04:00 lost' };
+    jobs['RetryDoubted.run'] = {
+      ...failed,
+      runs: ['04:00 lost by hand', ...failed.runs],
+      incomplete: '04:00 lost',
+      notDone: ['04:00 unknown'],
+    };
     jobs['RunInPause.run'] = { ...requested, runs: ['04:00 done'], paused: 'operations 04:10' };
     jobs['LoopByHand.run'] = { ...requested, runs: [STORE] };
   }

@@ -7,9 +7,9 @@ import {
   type JobRecord,
   type RangeRetry,
 } from '../../record/job-record.js';
-import { findNotDoneSpans, findOutcomes, findTimesInDoubt } from '../../record/past-runs.js';
+import { findNotDoneSpans, findOutcomes } from '../../record/past-runs.js';
 import { findRemainingSpans } from '../../record/range-retries.js';
-import { subtract, within, type Span } from '../../record/span.js';
+import { within, type Span } from '../../record/span.js';
 import type { WatchedJob } from '../job-attention.js';
 import { situationOfTimes } from '../run-situation.js';
 import { advise, linkTo } from './advice.js';
@@ -64,10 +64,7 @@ export function describeOpenOmissions(record: JobRecord, range: Span): string {
       [{ first: 0, last: knownFrom - 1 }],
       'the lock store knows no results of that time, so it is unknown whether any were due or completed',
     ),
-    omit(
-      [...unknown, ...findTimesInDoubt(record).flatMap((time) => subtract(time, unknown))],
-      'their result is unknown. Only your own data shows whether they are completed',
-    ),
+    omit(unknown, 'their result is unknown. Only your own data shows whether they are completed'),
     omit(
       notDone.filter(({ outcome, schedule }) => outcome !== 'unknown' && schedule !== current),
       'they belong to a replaced schedule, and a run of the current one may have done their work',
