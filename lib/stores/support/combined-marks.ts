@@ -1,3 +1,4 @@
+import { YoungMap } from '../../common/young-map.js';
 import type { AcquireResult, LockStore, QueueEntry } from '../lock-store.js';
 import type { Mark, MarkedGrant } from './marked-grant.js';
 
@@ -21,7 +22,7 @@ export interface MarkCombiningStore extends LockStore {
 
 /** The marks that a store has to write with releases. */
 export class ReleaseMarks {
-  readonly #byOwner = new Map<string, { readonly key: string; readonly marks: readonly Mark[] }>();
+  readonly #byOwner = new YoungMap<string, { readonly key: string; readonly marks: readonly Mark[] }>();
 
   toGrant(key: string, owner: string, fencingToken: number, hasNoMarks: boolean): AcquireResult {
     const releaseWith: MarkedGrant['releaseWith'] = async (marks, release) => {

@@ -1,4 +1,5 @@
 import type { Clock } from '../../../common/runtime.js';
+import { YoungMap } from '../../../common/young-map.js';
 import { TICKET_INFIX } from '../../support/owner.js';
 import { keyOf } from '../node/key-names.js';
 import type { NodeReply, NodeRequest, RenewalBatch } from '../node/lock-node.js';
@@ -29,7 +30,7 @@ export interface Grant {
  */
 export class Grants {
   /** By owner. Each attempt has its own, so the lists are short, and a lock costs no combined name. */
-  readonly #grants = new Map<string, Grant[]>();
+  readonly #grants = new YoungMap<string, Grant[]>();
 
   constructor(
     private readonly root: string,
@@ -102,7 +103,7 @@ export class Grants {
   }
 
   get #all(): Grant[] {
-    return [...this.#grants.values()].flat();
+    return this.#grants.values().flat();
   }
 
   #find(owner: string, key: string): Grant | undefined {
