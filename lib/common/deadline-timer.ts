@@ -1,4 +1,4 @@
-import { runInBackground, type Runtime } from './runtime.js';
+import { runInBackground, type Clock, type Timers } from './runtime.js';
 
 export interface DeadlineTimerOptions {
   /** Whether the timer keeps the process alive. Default false. */
@@ -20,7 +20,7 @@ export class DeadlineTimer {
   #cancelTimer: (() => void) | undefined = undefined;
 
   constructor(
-    private readonly runtime: Pick<Runtime, 'clock' | 'timers'>,
+    private readonly runtime: { readonly clock: Pick<Clock, 'monotonic'>; readonly timers: Timers },
     private readonly onDue: () => void,
     private readonly options: DeadlineTimerOptions = {},
   ) {}

@@ -1,7 +1,7 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { PING, type NodeRequest } from '../../../../../lib/stores/redis/node/lock-node.js';
 import { OverdueScripts } from '../../../../../lib/stores/redis/node/overdue-scripts.js';
-import type { InFlightBatch } from '../../../../../lib/stores/redis/node/request-batcher.js';
+import type { InFlightBatch } from '../../../../../lib/stores/redis/node/in-flight-batch.js';
 import { slotOf } from '../../../../../lib/stores/redis/replicas/cluster-slots.js';
 import { ManualRuntime } from '../../../../../lib/testing/manual-runtime.js';
 import { fakeIoredis } from '../../../../support/clients/fake-ioredis.js';

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { IndexedSet } from '../../../../lib/locks/shutdown/indexed-set.js';
+import { IndexedSet } from '../../../lib/common/indexed-set.js';
 
 describe('IndexedSet', () => {
   it('has the members of a Set in the same order, also after repeated additions and deletions', () => {
