@@ -6,13 +6,14 @@ interface Express {
 }
 
 /**
- * Calls `listener` for each request that Express gets, from whichever server. A middleware would come too late, because
+ * Calls `listener` for the first request that Express gets, from whichever server. A middleware would come too late, because
  * Nest adds the routes before the first hook. Does nothing on other platforms.
  */
-export function onExpressRequest(adapter: Partial<AbstractHttpAdapter> | undefined, listener: () => void): void {
+export function onFirstExpressRequest(adapter: Partial<AbstractHttpAdapter> | undefined, listener: () => void): void {
   const express = adapter?.getInstance?.<Express | undefined>();
   if (typeof express !== 'function') return;
-  patch(express as Express, 'handle', (handle, ...args) => {
+  const restore = patch(express as Express, 'handle', (handle, ...args) => {
+    restore();
     listener();
     return handle(...args);
   });

@@ -14,7 +14,7 @@ import { stackOf } from '../../common/redact.js';
 import { setImmediate } from '../../common/runtime.js';
 import { UnawaitedCallError } from '../../fencing/transactions/nesting.js';
 import { currentUnits } from '../../locks/units/unit.js';
-import { onExpressRequest } from '../internals/express-requests.js';
+import { onFirstExpressRequest } from '../internals/express-requests.js';
 import type { NestServer } from '../internals/microservices.js';
 import { findInvoker } from '../invocation.js';
 import { createLogger } from '../logger.js';
@@ -71,7 +71,7 @@ export class UnhandledRefusals implements RejectionHandler {
     // A test can replace the adapter, and a serverless one has no such server.
     server?.once?.('listening', () => (this.#hasListened = true));
     // The application can call only `init()`, and pass Express to servers of its own.
-    onExpressRequest(this.http.httpAdapter, () => (this.#hasListened = true));
+    onFirstExpressRequest(this.http.httpAdapter, () => (this.#hasListened = true));
   }
 
   applicationStarted(): void {
