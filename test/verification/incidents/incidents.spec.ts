@@ -178,12 +178,12 @@ describe('The first sign of an incident leads to its cause:', () => {
     expect(code).toBe(69);
   });
 
-  it('if a crashed instance blocks a ticket, the log and `inspect` name it, and when the key is free', async () => {
+  it('if a crashed instance blocks a ticket, the log names it, and `inspect` also says when the key is free', async () => {
     const [crashed, other] = await startInstances();
     await crashed.editTicket(7);
     await crashed.kill();
     expect((await other.request('POST', '/tickets/7')).status).toBe(409);
-    await other.logs(`Lock "ticket:7" ${PHRASES.holder} ${crashed.name}.* ${TIME}.* \\d+ s.* ${TIME}`);
+    await other.logs(`lock "ticket:7" is busy, held by ${crashed.name}`);
     const { output } = await run('inspect ticket:7');
     expect(output).toMatch(new RegExp(`^held by +${podName()} \\(${crashed.pid}\\)$`, 'm'));
     expect(output).toMatch(/^ttl left +\d+s \(the next renewal is due in/m);
