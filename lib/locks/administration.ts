@@ -2,8 +2,8 @@ import { LockOptionsError } from '../common/errors.js';
 import { isValidUnicode, toKeys, withLowerCaseIds } from '../common/lock-key.js';
 import { invalidNumber } from '../common/options.js';
 import type { StoreWith } from '../stores/capabilities.js';
-import type { KeyQuery, LockState } from '../stores/lock-store.js';
-import { hasTwoSpellings, readOwner } from '../stores/support/owner.js';
+import type { KeyQuery } from '../stores/lock-store.js';
+import { hasTwoSpellings } from '../stores/support/owner.js';
 import type { LockCallContext } from './lock-call-context.js';
 import { withoutLoneExactMark } from './completed-work.js';
 import { areSpellingsOfOneKey, startOfAllSpellings } from './key-spellings.js';
@@ -28,35 +28,22 @@ export async function releaseByForce(
     const remedy = 'give the `owner` that inspect() or list() has returned, or leave it out to release any holder.';
     throw new LockOptionsError('owner', owner, remedy);
   }
-  const state = owner !== undefined && readOwner(owner) ? undefined : await store.inspect?.(checkedKey);
-  const holder = owner ?? state?.owner;
+  const holder = owner ?? (await store.inspect?.(checkedKey))?.owner;
   if (holder !== undefined) await context.forcedReleases.record(holder, requestedBy);
   if (!(await store.forceRelease(checkedKey, owner))) return false;
   context.warnings.releasedByForce(key, holder, requestedBy);
   // If the store can't list its keys, the other one is free when its holder notices the loss, or after its ttl.
-  if (holder && hasTwoSpellings(holder))
-    await releaseOtherSpelling(store, checkedKey, (other) => other.owner === holder).catch(() => undefined);
-  else if (state && isCopyOfMinHold(state))
-    await releaseOtherSpelling(store, checkedKey, isCopyOfMinHold).catch(() => undefined);
+  if (holder && hasTwoSpellings(holder)) await releaseOtherSpelling(store, checkedKey, holder).catch(() => undefined);
   return true;
 }
 
-/** A `fallback` copies a `minHold` to its other store, with an owner for each key that says nothing about the lock. */
-function isCopyOfMinHold({ released, owner }: LockState): boolean {
-  return released === true && owner !== undefined && !readOwner(owner);
-}
-
 /** Only its template knows how a key is encoded, so this searches the locks of the store. */
-async function releaseOtherSpelling(
-  store: StoreWith<'forceRelease'>,
-  key: string,
-  isOfSameLock: (other: LockState) => boolean,
-): Promise<void> {
+async function releaseOtherSpelling(store: StoreWith<'forceRelease'>, key: string, owner: string): Promise<void> {
   const query = { prefix: startOfAllSpellings(key), limit: HIGHEST_LIMIT };
   let page = await store.list?.(query);
   while (page) {
-    const other = page.keys.find((each) => isOfSameLock(each) && areSpellingsOfOneKey(key, each.key));
-    if (other) return void (await store.forceRelease(other.key, other.owner));
+    const other = page.keys.find((each) => each.owner === owner && areSpellingsOfOneKey(key, each.key));
+    if (other) return void (await store.forceRelease(other.key, owner));
     page = page.cursor === undefined ? undefined : await store.list?.({ ...query, cursor: page.cursor });
   }
 }

@@ -152,20 +152,6 @@ describe.each([PLAIN, ENCODED])('A template that encodes a value, beside a lock 
     expect([await heldKeys(), await book()]).toEqual([['seat:hall'], 'ran']);
   });
 
-  it.each([
-    ['any holder', undefined],
-    ['its owner', 'copy'],
-  ])('frees both spellings of a `minHold` that a fallback has copied, with a release of %s', async (_, owner) => {
-    const { locks, memory, heldKeys } = setUp();
-    for (const each of [PLAIN, ENCODED, 'seat:hall']) {
-      const copier = each === key ? 'copy' : `copy of ${each}`;
-      await memory.acquire(each, copier, 1000);
-      await memory.release(each, copier, 60_000);
-    }
-    expect(await locks.forceRelease(key, owner)).toBe(true);
-    expect(await heldKeys()).toEqual(['seat:hall']);
-  });
-
   it('keeps that key for a ticket, and with the resumed lock', async () => {
     const { locks, book, heldKeys } = setUp();
     const ticket = (await book(ONCE, (lock) => lock.transfer({ within: '1m' }))) as string;
