@@ -114,7 +114,8 @@ export class DataWitness {
         {
           hasFallback: () => listener.hasFallback(),
           checkInIsDue: () => this.#checkIn('check-in'),
-          writeBack: () => listener.writeBack(),
+          // Nobody would report the end of that pause.
+          writeBack: async () => this.#isClosed || listener.writeBack(),
         },
       );
   }

@@ -136,6 +136,21 @@ describe('The pause after a restart', () => {
     await expectEarlyEnd(instance);
   });
 
+  it('ends for its observers if Redis comes back with a policy that allows no pause', async () => {
+    const args: string[] = [];
+    const server = await startRedis({ args });
+    const instance = await open(server.url, { allowEviction: true });
+    const events: string[] = [];
+    const ignore = (): void => undefined;
+    const [writeBack, pauseEnded] = [async () => void events.push('began'), () => void events.push('ended')];
+    instance.store.observe({ nodeDown: ignore, nodeUp: ignore, failoverStateChanged: ignore, writeBack, pauseEnded });
+    args.push('--maxmemory', '100mb', '--maxmemory-policy', 'allkeys-lru');
+    await server.restart();
+    await expectEarlyEnd(instance);
+    await settle();
+    expect(events.at(-1)).toBe('ended');
+  });
+
   it('stays until each instance has written its other data back', async () => {
     const server = await startRedis();
     const instance = await open(server.url);
