@@ -87,7 +87,7 @@ describe('The Redis keys that the scripts use', () => {
     const monitor = await RedisMonitor.start(server.port, ({ name, args, byScript }) => {
       if (name === 'ECHO') return end();
       if (name === 'EVAL' || name === 'EVALSHA') given = args.slice(2, 2 + Number(args[1]));
-      if (!byScript || name === 'PUBLISH' || name === 'TIME') return;
+      if (!byScript || ['PUBLISH', 'TIME', 'INFO'].includes(name)) return;
       touched++;
       const keys = name === 'DEL' ? args : args.slice(0, 1);
       strays.push(...keys.filter((key) => !given.includes(key)).map((key) => `${name} ${key}`));

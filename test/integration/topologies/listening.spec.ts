@@ -63,7 +63,8 @@ describe('The subscriber connection', () => {
     ['a client for Sentinels', () => new Redis({ ...nowhere, ...lone, ...sentinel })],
   ])('has all settings of %s', async (_, entry) => {
     const { of, made } = await listener(entry());
-    expect(made.options).toMatchObject({ ...of.options, autoResubscribe: false, lazyConnect: false });
+    const own = { autoResubscribe: false, autoResendUnfulfilledCommands: false, lazyConnect: false };
+    expect(made.options).toMatchObject({ ...of.options, ...own });
     expect(made.options).toMatchObject(lone);
   });
 
