@@ -1,4 +1,5 @@
 import { Backoff } from '../../common/backoff.js';
+import { msUntil } from '../../common/deadline.js';
 import { pause } from '../../common/promises.js';
 import { systemRuntime } from '../../common/runtime.js';
 import type { Shutdown } from '../../locks/shutdown/shutdown.js';
@@ -168,11 +169,11 @@ export class JobOrder {
   }
 
   #hasTurn(place: Place): boolean {
+    if (place.waits) return true;
     const isParallel = place.slots > 1;
     // Several slots can become free at once, and their jobs must not wait for each other's round trips.
     if (isParallel && place.state === 'promoted') return true;
-    const asksBesideOthers = isParallel || place.waits;
-    return this.#isOnlyBehind(place, ({ state }) => state === 'running' || (state === 'asking' && asksBesideOthers));
+    return this.#isOnlyBehind(place, ({ state }) => state === 'running' || (state === 'asking' && isParallel));
   }
 
   #isOnlyBehind(place: Place, isAllowed: (earlier: Place) => boolean): boolean {
@@ -254,5 +255,5 @@ function identify({ id, timestamp }: QueueJob): string {
 }
 
 function msUntilDue({ dueAt }: Place): number {
-  return Math.max(0, Math.ceil(dueAt - systemRuntime.clock.monotonic()));
+  return msUntil(systemRuntime.clock, dueAt);
 }

@@ -248,6 +248,16 @@ describe('The jobs that one worker receives for a key', () => {
     expect(started).toEqual(['1', '2', '3']);
   });
 
+  it('overtake a postponed one if they have a `wait`', async () => {
+    const { started, store, receive, advance } = setUp({ wait: '1s' });
+    await store.acquire('chat', 'another instance', 1500);
+    await receive('1');
+    await advance(1100);
+    await receive('2');
+    await advance(600);
+    expect(started).toEqual(['2']);
+  });
+
   it('are promoted once each, however long their line is', async () => {
     const ids = Array.from({ length: 500 }, (_, index) => String(index + 3));
     const { started, worker, receive, finish } = await afterFirstJob(...ids);
