@@ -59,6 +59,11 @@ export class Semaphores {
       });
     return this.#queues.getOrInsertComputed(name, createQueue).join(caller);
   }
+
+  /** Rises while the calls that wait for the semaphore get slots. */
+  grantsOf(keys: Keys): number {
+    return this.#queues.get(nameOf(keys))?.grants ?? 0;
+  }
 }
 
 /** No key has half of a surrogate pair, so different keys never have the same name. */

@@ -63,12 +63,17 @@ export class SlotQueue {
   /** Until the store has answered, nothing shows that the slots are taken. */
   #isAnswered = false;
   #arrivals = 0;
+  #grants = 0;
   #isScheduled = false;
 
   constructor(
     private readonly spellings: Keys,
     private readonly context: QueueContext,
   ) {}
+
+  get grants(): number {
+    return this.#grants;
+  }
 
   private get key(): string {
     return this.spellings[0];
@@ -203,6 +208,7 @@ export class SlotQueue {
   #serve(call: SlotCall | undefined, lock: HeldLock, settings: LockSettings): void {
     if (!call) return void lock.release();
     this.#failure = undefined;
+    this.#grants++;
     call.resolve(isHeldAlike(settings, call.settings) ? lock : this.context.acquirer.reassign(lock, call.settings));
     this.#leave(call);
   }

@@ -8,9 +8,8 @@ import { isReleased } from '../holding/reentrancy.js';
 import type { LockCallContext } from '../lock-call-context.js';
 import type { LockSettings } from '../lock.options.js';
 import { awaitingUnits, findAwaitingKeepers } from './awaiting.js';
-import { hasHandle } from './handles.js';
 import { findScope } from './lock-scope.js';
-import { currentUnits, findHandler, type Unit } from './unit.js';
+import { currentUnits, findHandler, hasHandle, type Unit } from './unit.js';
 
 /** For how many ttls one holder may keep the key, if other work can be waiting for the call. */
 const TTLS_OF_A_HOLDER = 10;
@@ -116,8 +115,10 @@ export class DefaultWait {
 
   /** Stays the same if the store names no single holder, unless a call of this process gets the key. */
   #holderIn(failure: FailedAttempt | undefined): string {
-    if (this.given.slots !== undefined) return '';
-    return `${this.context.waiters.grantsOf(failure?.busyKey ?? this.keys[0])} ${failure?.owner}`;
+    const { semaphores, waiters } = this.context;
+    const { slots } = this.given;
+    if (slots === undefined) return `${waiters.grantsOf(failure?.busyKey ?? this.keys[0])} ${failure?.owner}`;
+    return String(semaphores.grantsOf(this.keys));
   }
 
   async #isOverLimit(): Promise<boolean> {

@@ -1,35 +1,28 @@
-import { currentUnits, enterUnit, runInUnit, type Unit, type Units } from './unit.js';
+import { changeHandleCount, currentUnits, enterUnit, runInUnit, type Unit, type Units } from './unit.js';
 
-/** How many locks each unit has from `acquire`, or in a transaction. No unit of their own shows them. */
-const counts = new WeakMap<Unit, number>();
-
-/** Marks code that has a transaction, and is in no other unit. A listener that it awaits then sees its kept keys. */
-class TransactionOwner implements Unit {
+/** Marks code that has a transaction or a lock from `acquire`, and is in no other unit. A listener that it awaits sees that. */
+class Owner implements Unit {
   readonly isOpen = false;
 }
 
 /** For a method that runs a callback in a new transaction. */
 export function runAsTransactionOwner<T>(begin: () => T): T {
-  return findOwner(currentUnits()) ? begin() : runInUnit(new TransactionOwner(), begin);
+  return findOwner(currentUnits()) ? begin() : runInUnit(new Owner(), begin);
 }
 
-/** For code that passes a transaction to a locked method. It marks the rest of that async function. */
-export function markTransactionOwner(): void {
-  if (!findOwner(currentUnits())) enterUnit(new TransactionOwner());
+/** For code that acquires a lock, or passes a transaction to a locked method. It marks the rest of that async function. */
+export function markOwner(): void {
+  if (!findOwner(currentUnits())) enterUnit(new Owner());
 }
 
 /** Returns the function that must be called when that lock has ended. Undefined if no unit has acquired it. */
 export function countHandle(units: Units): (() => void) | undefined {
   const unit = findOwner(units);
   if (!unit) return undefined;
-  counts.set(unit, (counts.get(unit) ?? 0) + 1);
-  return () => void counts.set(unit, counts.get(unit)! - 1);
-}
-
-export function hasHandle(unit: Unit): boolean {
-  return (counts.get(unit) ?? 0) > 0;
+  changeHandleCount(unit, 1);
+  return () => changeHandleCount(unit, -1);
 }
 
 function findOwner(units: Units): Unit | undefined {
-  return units.find((unit) => unit.isOpen || unit instanceof TransactionOwner);
+  return units.find((unit) => unit.isOpen || unit instanceof Owner);
 }

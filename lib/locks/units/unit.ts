@@ -69,6 +69,17 @@ export const NO_UNITS: Units = [];
 
 const storage = new AsyncLocalStorage<Units>();
 
+/** How many locks each unit has from `acquire`, or in a transaction. No unit of their own shows them. */
+const handleCounts = new WeakMap<Unit, number>();
+
+export function changeHandleCount(unit: Unit, change: 1 | -1): void {
+  handleCounts.set(unit, (handleCounts.get(unit) ?? 0) + change);
+}
+
+export function hasHandle(unit: Unit): boolean {
+  return (handleCounts.get(unit) ?? 0) > 0;
+}
+
 /** Returns the units around the running code, including some that have ended. */
 export function currentUnits(): Units {
   return storage.getStore() ?? NO_UNITS;
@@ -104,7 +115,7 @@ export function runInUnits<T>(units: Units, work: () => T): T {
 function withInnermost(unit: Unit): Units {
   const isNeeded = (outer: Unit): boolean =>
     outer.constructor !== unit.constructor ||
-    (outer.isOpen && (outer.handle ?? outer.keeper) !== undefined) ||
+    (outer.isOpen && ((outer.handle ?? outer.keeper) !== undefined || hasHandle(outer))) ||
     (outer.isDetached === true && !unit.isDetached);
   return [unit, ...currentUnits().filter(isNeeded)];
 }

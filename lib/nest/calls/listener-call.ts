@@ -39,7 +39,8 @@ export const listenerCaller: Caller = {
 
 /** The event bus of CQRS. It is like an emitter, but catches the errors of its handlers, and publishes them. */
 export const eventBusCaller: Caller = {
-  call: (call) => callPatiently(call, true),
+  // The bus doesn't wait, which the unit of `observeHandlers` says. Other code that calls the handler does.
+  call: (call) => callPatiently(call, false),
 
   onRefused(call, error) {
     if (call.method.onBusy !== 'throw' && isRefusal(error)) reportDropped(call, error);

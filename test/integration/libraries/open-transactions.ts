@@ -14,8 +14,7 @@ import {
   MemoryStore,
   WithLock,
 } from '../../../lib/index.js';
-import { hasHandle } from '../../../lib/locks/units/handles.js';
-import { currentUnits } from '../../../lib/locks/units/unit.js';
+import { currentUnits, hasHandle } from '../../../lib/locks/units/unit.js';
 import { instruments } from '../../support/locks/instruments.js';
 import type { Load } from './application.js';
 import { rowsOf, type Client } from './differential/subject.js';

@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { LockBusyError, LockManager, LockReentryError, LockUnavailableError } from 'nestjs-fenced-lock';
 import { pause } from '../../../../lib/common/promises.js';
 import { Keeper } from '../../../../lib/locks/units/keeper.js';
-import { runInUnit } from '../../../../lib/locks/units/unit.js';
+import { runInUnit, runInUnits } from '../../../../lib/locks/units/unit.js';
 import { HandlerUnit } from '../../../../lib/nest/calls/handler-unit.js';
 import { runQueueJob } from '../../../../lib/nest/calls/queue-job-unit.js';
 import { manualLocks, watch, withMethods } from '../../../support/locks/manual-locks.js';
@@ -46,7 +46,11 @@ describe('A call that waits by default', () => {
       'below `emitAsync` below `emit` in a lock',
       (locks, call) => locks.withLock('a', () => emit(() => emitAsync(call))),
     ],
-    ['beside the handle of unrelated code', (locks, call) => locks.acquire('a').then(() => emitAsync(call))],
+    [
+      'beside the handle of unrelated code',
+      (locks, call) => runInUnits([], () => locks.acquire('a')).then(() => emitAsync(call)),
+    ],
+    ['below `emit` beside a handle', (locks, call) => locks.acquire('a').then(() => emit(call))],
     [
       'after a lock of its listener',
       (locks, call) => emit(async () => (await (await locks.acquire('a')).release(), call())),
@@ -62,6 +66,12 @@ describe('A call that waits by default', () => {
     ['an inner lock of a listener', 10, (locks, call) => emit(() => locks.withLock('a', call))],
     ['beside a handle of its listener', 10, (locks, call) => emit(() => locks.acquire('a').then(call))],
     ['below `emitAsync` in a lock', 10, (locks, call) => locks.withLock('a', () => emitAsync(call))],
+    ['below `emitAsync` beside a handle', 10, (locks, call) => locks.acquire('a').then(() => emitAsync(call))],
+    [
+      'below `emitAsync` beside a handle of a listener',
+      10,
+      (locks, call) => emitAsync(() => locks.acquire('a').then(() => emitAsync(call))),
+    ],
     ['below `emitAsync` in a Bull job', 10, (_, call) => inBullJob(() => emitAsync(call))],
     ['a lock in a BullMQ job', 10, (_, call) => inBullMqJob(call)],
     ['below `emitAsync` in a transaction', 1, (_, call) => inTransaction(() => emitAsync(call))],
@@ -94,6 +104,14 @@ describe('A call that waits by default', () => {
     const work = () => locks.withLock('b', TTL, () => pause(runtime, 3000));
     const calls = watch(Promise.all(Array.from({ length: 50 }, () => inBullMqJob(work))));
     await runtime.advance(160_000);
+    expect(calls.outcome).toEqual({ value: expect.any(Array) });
+  });
+
+  it('goes on while the calls before it get slots', async () => {
+    const { locks, runtime } = manualLocks();
+    const work = () => locks.withLock('pool', { ...TTL, slots: 2 }, () => pause(runtime, 20_000));
+    const calls = watch(Promise.all(Array.from({ length: 20 }, () => inBullMqJob(work))));
+    await runtime.advance(210_000);
     expect(calls.outcome).toEqual({ value: expect.any(Array) });
   });
 
