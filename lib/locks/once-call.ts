@@ -57,8 +57,9 @@ export class OnceCall {
     // A keeper may lend some of the keys, so that no attempt asks for the first one.
     const isCombined = store.combinesMarks === true && !source.borrowing && !source.isTransferred;
     let names = isCombined ? [...this.#plannedNames, ...(settings.marksToPrefetch ?? [])] : [];
-    // Behind other calls of this process, or the holder of a plain key, the first look at the marks can be far away.
-    const mayLookLate = settings.spellings ? settings.waitMs > 0 : waiters.nextCall(keys[0]) !== undefined;
+    // Behind other calls of this process, the first look at the marks can be far away. With two spellings, a repeat would
+    // take the plain key before that look, and refuse new work.
+    const mayLookLate = settings.spellings !== undefined || waiters.nextCall(keys[0]) !== undefined;
     if (!isCombined || mayLookLate) await this.#refuseDone().catch(this.#throwUnlessWaiting);
     for (let round = 0, failures = 0; ; round++) {
       const markQuery = names.length > 0 ? new MarkQuery(keys[0], names) : undefined;

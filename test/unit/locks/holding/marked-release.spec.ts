@@ -1,6 +1,7 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { errorObservers } from '../../../../lib/common/error-observers.js';
 import { LockDoneError, LockLostError } from '../../../../lib/common/errors.js';
+import { toSpellings } from '../../../../lib/locks/key-spellings.js';
 import { withSettings } from '../../../../lib/locks/lock.options.js';
 import { Keeper } from '../../../../lib/locks/units/keeper.js';
 import { LockManager } from '../../../../lib/manager/lock-manager.js';
@@ -54,6 +55,14 @@ describe('An attempt that reads the marks of its work', () => {
     expect(results).toEqual(['ran', undefined]);
     expect(search).not.toHaveBeenCalled();
     expect(observe.mock.calls).toEqual([[expect.any(LockDoneError)]]);
+  });
+
+  it('lets a repeat with two spellings take no key, which new work may want at that moment', async () => {
+    const { locks } = start();
+    const spellings = toSpellings('a%2Db-7', 'a-b-7');
+    const call = (once: string) => locks.withLock('a%2Db-7', withSettings({ ...ONCE, once }, { spellings }), ran);
+    await call('first');
+    expect(await Promise.all([call('first'), call('second')])).toEqual([undefined, 'ran']);
   });
 
   it('still finds the marks of a former spelling', async () => {
