@@ -1,5 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
-import { LockBusyError, LockManager, LockReentryError, LockUnavailableError } from 'nestjs-fenced-lock';
+import { EventsHandler } from '@nestjs/cqrs';
+import { LockBusyError, LockManager, LockReentryError, LockUnavailableError, WithLock } from 'nestjs-fenced-lock';
+import { withLocks } from 'nestjs-fenced-lock/testing';
 import { pause } from '../../../../lib/common/promises.js';
 import { Keeper } from '../../../../lib/locks/units/keeper.js';
 import { runInUnit, runInUnits } from '../../../../lib/locks/units/unit.js';
@@ -82,6 +84,19 @@ describe('A call that waits by default', () => {
     await runtime.advance(ttls * 10_000 - 100);
     expect(call.outcome).toBe('pending');
     await runtime.advance(200);
+    expect(call.outcome).toEqual({ error: expect.any(LockBusyError) });
+  });
+
+  it('has a limit in a handler of CQRS that code calls itself, under a lock', async () => {
+    class Paid {}
+    @EventsHandler(Paid)
+    class Handler {
+      @WithLock('b', TTL)
+      async handle(): Promise<void> {}
+    }
+    const { locks, runtime } = await start();
+    const call = watch(locks.withLock('a', () => withLocks(new Handler(), locks).handle()));
+    await runtime.advance(100_100);
     expect(call.outcome).toEqual({ error: expect.any(LockBusyError) });
   });
 
