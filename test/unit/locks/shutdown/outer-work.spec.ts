@@ -2,6 +2,7 @@ import { describe, expect, it, jest } from '@jest/globals';
 import { pause } from '../../../../lib/common/promises.js';
 import type { Lock } from '../../../../lib/locks/lock.js';
 import { LockManager } from '../../../../lib/manager/lock-manager.js';
+import { HandlerUnit } from '../../../../lib/nest/calls/handler-unit.js';
 import { manualLocks, watch } from '../../../support/locks/manual-locks.js';
 import { surround, type Surroundings } from './surroundings.js';
 
@@ -62,6 +63,18 @@ describe.each<[string, Surroundings]>([
       isDone: true,
     });
   });
+
+  it.each(['has used its signal', 'waits for its key'] as const)(
+    'is done if only a listener of its `emit` %s',
+    async (name) => {
+      const { work, runAround, stoppedCalls } = setUp(surroundings);
+      const emitAndWork = () => {
+        new HandlerUnit().run(stoppedCalls[name]).catch(() => undefined);
+        return work();
+      };
+      expect(await runAround(emitAndWork)).toEqual({ outcome: { value: undefined }, isDone: true });
+    },
+  );
 
   it('is done if it catches another error of its call', async () => {
     const { locks, work, runAround } = setUp(surroundings);
