@@ -1,4 +1,5 @@
 import { hasMethods } from '../../common/has-methods.js';
+import { LockOptionsError } from '../../common/errors.js';
 import { dialectOf, requireTransaction, type SqlSession } from '../sql-session.js';
 import {
   after,
@@ -74,10 +75,11 @@ function readTransaction(trx: any): ObservedTransaction {
   return { isOpen: () => !outermost.isCompleted(), watch };
 }
 
-/** Knex drops an error from before the start of a stream, such as a refusal, so that its reader would wait forever. */
+/** Knex emits the errors of a running stream, but drops our refusal before its start, so its reader would wait forever. */
 function hookStreams(trx: any): object {
   hookOnce(trx.client, {
-    stream: (call, args) => after(call(args), (hasSucceeded, error) => hasSucceeded || args[2].destroy(error)),
+    stream: (call, args) =>
+      after(call(args), (_, error) => error instanceof LockOptionsError && args[2].destroy(error)),
     transaction: replacingTransaction(hookStreams),
   });
   return trx;

@@ -1,5 +1,6 @@
 /** Runs in a process of its own, like the programs that it builds on. */
 import { AsyncLocalStorage } from 'node:async_hooks';
+import { setImmediate } from 'node:timers/promises';
 import { claimFence, fencedTransaction, LockManager } from '../../../lib/index.js';
 import { current, given, increment, run } from './open-transactions.js';
 
@@ -42,6 +43,20 @@ export function callAfterRead({ method, level, hasRival = true, allowsOldSnapsho
       () => 'saved',
       (error: Error) => (error.message.includes('`allowOldSnapshot: true`') ? 'refused' : 'failed'),
     );
+  });
+}
+
+/** A stream of Knex fails after a locked call. Returns the codes of the errors that it emits. */
+export function readErrorsOfStream(): Promise<string[]> {
+  return run(async (wallets) => {
+    const codes: string[] = [];
+    await current().setup.transaction(async (tx) => {
+      await wallets.add(async () => undefined, given(tx));
+      const stream = tx('missing').stream().resume();
+      await new Promise((resolve) => stream.on('error', (error: any) => resolve(codes.push(error.code))));
+      await setImmediate();
+    });
+    return codes;
   });
 }
 

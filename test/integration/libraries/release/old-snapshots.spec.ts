@@ -87,6 +87,10 @@ describe.each(allIfThorough(['versions/current', 'versions/previous', 'latest'])
           it('is refused if it reads a stream', async () => {
             expect(await tell({ method: 'reads a stream of Knex' })).toEqual(['refused', 1]);
           });
+
+          it('leaves the error of a stream to Knex, which emits it once', async () => {
+            expect(await programs('readErrorsOfStream')).toEqual(['ER_NO_SUCH_TABLE']);
+          });
         }
 
         it('sees the last holder under READ COMMITTED', async () => {
