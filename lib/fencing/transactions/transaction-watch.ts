@@ -67,6 +67,7 @@ export class TransactionWatch extends Keeper implements Snapshot {
     return this;
   }
 
+  /** Counts the statements of all code, because a queue can send one of the work in the async context of its caller. */
   override watchUse(): () => Use {
     const [uses, writes] = [this.#uses, this.#writes];
     return () => {

@@ -1,5 +1,5 @@
+import { awaitingScopes } from '../../locks/units/awaiting.js';
 import { runAsTransactionOwner } from '../../locks/units/handles.js';
-import { scopesOf } from '../../locks/units/lock-scope.js';
 import { after, intercept, type Interceptors } from './interceptors.js';
 import type { ObservedTransaction, TransactionWatch } from './transaction-watch.js';
 
@@ -42,7 +42,7 @@ export function asOwner<T>(call: (args: any[]) => T, args: any[]): T {
 
 /** Tells the running work when it has committed a transaction of its own. Returns the result of `commit`. */
 export function noteCommit<T>(commit: PromiseLike<T>, isOutermost = (): boolean => true): PromiseLike<T> {
-  const scopes = scopesOf();
+  const scopes = awaitingScopes();
   if (scopes.length === 0) return commit;
   return after(commit, (hasSucceeded) => {
     if (hasSucceeded && isOutermost()) for (const scope of scopes) scope.committed('other work');

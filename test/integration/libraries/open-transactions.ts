@@ -16,6 +16,7 @@ import {
 } from '../../../lib/index.js';
 import { hasHandle } from '../../../lib/locks/units/handles.js';
 import { currentUnits } from '../../../lib/locks/units/unit.js';
+import { runAsInvoked } from '../../../lib/nest/invocation.js';
 import { instruments } from '../../support/locks/instruments.js';
 import type { Load } from './application.js';
 import { rowsOf, type Client } from './differential/subject.js';
@@ -442,6 +443,78 @@ export function deliverBesideNewTransaction(): Promise<string[]> {
     await setup.transaction((tx) => deposit(tx).then(rollBack)).catch(ignoreRollback);
     await setup.transaction(deposit);
     return errors;
+  });
+}
+
+/** Commits a transaction that claims the current lock. */
+const commitClaim: Work = () => fencedTransaction(poolOf(client.root), LockManager.current(), idle, { join: false });
+
+function poolOf(root: any): any {
+  return root.$pool ?? root.fork?.() ?? root;
+}
+
+const COMMITS = {
+  'a transaction': () => setup.requireNew!(idle),
+  'a claim of another lock': (locks) => locks.withLock('audit', commitClaim),
+  'a claim of its lock': commitClaim,
+} satisfies Record<string, (locks: LockManager) => Promise<unknown>>;
+
+/**
+ * The method sends no statement, but code that it starts commits. The transaction of its caller is rolled back.
+ * Returns whether the work counts as done.
+ * @param invoker makes that code a listener
+ */
+export function commitInside(what: keyof typeof COMMITS, invoker?: 'emit' | 'emitAsync'): Promise<boolean> {
+  return run(async (wallets, locks) => {
+    const commit: Work = () => COMMITS[what](locks);
+    // A method doesn't await a listener of `emit`, but it can take longer.
+    const work: Work = () => (invoker ? runAsInvoked(invoker, undefined, commit) : commit());
+    await setup.transaction((tx) => wallets.addOnce(work, given(tx)).then(rollBack)).catch(ignoreRollback);
+    return locks.isDone('wallet', 'deposit');
+  });
+}
+
+/**
+ * The method commits a claim, and writes in the transaction of its caller, which is rolled back. A worker of the caller
+ * sends that write, so it has the async context of a write that the caller makes itself.
+ */
+export function deliverThroughWorker(): Promise<void> {
+  return run(async (wallets) => {
+    for (const last of [rollBack, idle]) {
+      const delivery = async (tx: unknown): Promise<void> => {
+        const task = Promise.withResolvers<void>();
+        const worker = task.promise.then(() => increment(tx));
+        await wallets.addOnce(async () => {
+          await commitClaim();
+          task.resolve();
+          await worker;
+        }, given(tx));
+        await last();
+      };
+      await setup.transaction(delivery).catch(ignoreRollback);
+    }
+  });
+}
+
+/**
+ * The method saves all of its work with a claim, while its caller writes in parallel, and then rolls back.
+ * Returns whether the work counts as done, and the logged errors.
+ */
+export function commitBesideCaller(completes: boolean): Promise<[boolean, string[]]> {
+  return run(async (wallets, locks) => {
+    const delivery = async (tx: unknown): Promise<void> => {
+      const begun = Promise.withResolvers<void>();
+      const written = begun.promise.then(() => increment(tx));
+      const work = async (): Promise<void> => {
+        begun.resolve();
+        await written;
+        await commitClaim();
+        if (completes) await LockManager.current()!.complete();
+      };
+      await wallets.addOnce(work, given(tx)).then(rollBack);
+    };
+    await setup.transaction(delivery).catch(ignoreRollback);
+    return [await locks.isDone('wallet', 'deposit'), errors];
   });
 }
 

@@ -110,6 +110,29 @@ function testLibrary(versions: string, library: string, kind: Parameters<typeof 
     });
   }
 
+  // That package makes the data source stand for the current transaction, in which `fencedTransaction` is refused.
+  if (kind !== 'typeorm-transactional') {
+    it('repeats work with a committed claim whose write a worker of its caller has sent', async () => {
+      await programs('deliverThroughWorker');
+      expect(await readCounter()).toBe(1);
+    });
+
+    it('needs `complete()` if the caller writes in parallel, because that write looks the same', async () => {
+      const advice = expect.stringContaining('`await lock.complete()`');
+      expect(await programs('commitBesideCaller', false)).toEqual([false, [advice]]);
+      expect(await programs('commitBesideCaller', true)).toEqual([true, []]);
+    });
+
+    it('counts the commit of a locked helper for the method, but not in a listener of `emit`', async () => {
+      expect(await programs('commitInside', 'a claim of another lock')).toBe(true);
+      expect(await programs('commitInside', 'a claim of another lock', 'emit')).toBe(false);
+    });
+
+    it('counts a claim of its own lock for the method, also in a listener of `emit`', async () => {
+      expect(await programs('commitInside', 'a claim of its lock', 'emit')).toBe(true);
+    });
+  }
+
   // Only a provider shows the commit of a further transaction.
   if (
     library !== 'the driver' &&
@@ -118,6 +141,11 @@ function testLibrary(versions: string, library: string, kind: Parameters<typeof 
     it('saves the marker of a method that commits a new transaction', async () => {
       await programs('deliverInNewTransaction');
       expect(await readCounter()).toBe(1);
+    });
+
+    it('counts such a commit of a listener only if the method can await it', async () => {
+      expect(await programs('commitInside', 'a transaction', 'emitAsync')).toBe(true);
+      expect(await programs('commitInside', 'a transaction', 'emit')).toBe(false);
     });
 
     it('saves no marker if that method also writes in the transaction that is rolled back', async () => {
