@@ -120,14 +120,14 @@ export class Model {
       const isReported = instance.warnings.some((warning) => warning.includes('it can run again'));
       if (state === 'returned' && options.once && !isReported) this.#confirmed.add(work);
     } catch (error) {
-      const { code = 'own' } = error as { code?: string };
+      const { code = 'own', deadlock } = error as { code?: string; deadlock?: unknown };
       this.outcomes.add(code);
       if (state === 'threw') return this.#expect(error === ownError, 'the error of the work is hidden');
       if (state !== 'refused') return this.#expect(code === 'LOCK_LOST', `work that returns fails with ${code}`);
       const hasWaited = this.#now - startedAt >= (options.wait ?? 0) * 1000;
       const isAllowed: Record<string, boolean | undefined> = {
         LOCK_OPTIONS: isContradictory(call),
-        LOCK_BUSY: hasWaited,
+        LOCK_BUSY: hasWaited || (outer && isAwaited && deadlock !== undefined),
         LOCK_UNAVAILABLE: hasWaited && this.#hadFault,
         LOCK_REENTRY: outer && (isAwaited || hasWaited),
         LOCK_SHUTDOWN: this.#now >= instance.shutdownAt + (outer ? ABORT_AFTER_MS : 0),
