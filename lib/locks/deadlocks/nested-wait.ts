@@ -4,12 +4,12 @@ import type { HeldLock } from '../holding/held-lock.js';
 import { isReleased } from '../holding/reentrancy.js';
 import type { LockSettings } from '../lock.options.js';
 import { findAwaitingScopes } from '../units/async-stack.js';
-import { awaitingUnits, findAwaitingKeepers } from '../units/awaiting.js';
+import { findAwaitingKeepers } from '../units/awaiting.js';
 import { Keeper } from '../units/keeper.js';
 import type { Keepers } from '../units/keepers.js';
 import type { KeptKeys } from '../units/kept-keys.js';
 import { scopesOf, type LockScope } from '../units/lock-scope.js';
-import { findHandler, type Units } from '../units/unit.js';
+import { awaitingUnits, findHandler, type Units } from '../units/unit.js';
 
 /** The work that waits for a call. */
 export interface AwaitingWork {

@@ -2,13 +2,7 @@ import type { LockSettings } from '../lock.options.js';
 import { isOpen, watchOf, type Keeper, type ObservedKeeper } from './keeper.js';
 import type { Keepers } from './keepers.js';
 import { scopesOf, type LockScope } from './lock-scope.js';
-import { currentUnits, type Units } from './unit.js';
-
-/** Returns the units that can be waiting for the innermost one. They end with one that its parent has only started. */
-export function awaitingUnits(units: Units): Units {
-  const last = units.findIndex(({ isDetached }) => isDetached);
-  return last === -1 ? units : units.slice(0, last + 1);
-}
+import { awaitingUnits, currentUnits, type Units } from './unit.js';
 
 /** Returns the scopes that the running code is a part of. The sender of an event is none of them for its listener. */
 export function awaitingScopes(): LockScope[] {

@@ -7,9 +7,9 @@ import type { FailedAttempt, Keys } from '../acquiring/acquirer.js';
 import { isReleased } from '../holding/reentrancy.js';
 import type { LockCallContext } from '../lock-call-context.js';
 import type { LockSettings } from '../lock.options.js';
-import { awaitingUnits, findAwaitingKeepers } from './awaiting.js';
+import { findAwaitingKeepers } from './awaiting.js';
 import { findScope } from './lock-scope.js';
-import { currentUnits, findHandler, hasHandle, type Unit } from './unit.js';
+import { awaitingUnits, currentUnits, findHandler, hasHandle, type Unit } from './unit.js';
 
 /** For how many ttls one holder may keep the key, if other work can be waiting for the call. */
 const TTLS_OF_A_HOLDER = 10;

@@ -85,6 +85,12 @@ export function currentUnits(): Units {
   return storage.getStore() ?? NO_UNITS;
 }
 
+/** Returns the units that can be waiting for the innermost one. They end with one that its parent has only started. */
+export function awaitingUnits(units: Units): Units {
+  const last = units.findIndex(({ isDetached }) => isDetached);
+  return last === -1 ? units : units.slice(0, last + 1);
+}
+
 /** Returns the innermost unit of this class around the running code. It may have ended. */
 export function findUnit<T extends Unit>(type: abstract new (...args: never[]) => T): T | undefined {
   return currentUnits().find((unit) => unit instanceof type) as T | undefined;
