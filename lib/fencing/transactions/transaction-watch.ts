@@ -34,7 +34,7 @@ export class TransactionWatch extends Keeper implements Snapshot {
   #levelFound: Promise<void> | undefined;
   /** Undefined if nothing shows its statements. */
   #uses: number | undefined;
-  #writes = 0;
+  readonly #writers = new WeakSet<object>();
   #readUnsent = (): Use => 'unused';
   /** `doubtful` after a statement that may have rolled it back. With `verified`, other code finds that out. */
   #status: 'open' | 'doubtful' | 'verified' = 'open';
@@ -67,12 +67,12 @@ export class TransactionWatch extends Keeper implements Snapshot {
     return this;
   }
 
-  /** Counts the statements of all code, because a queue can send one of the work in the async context of its caller. */
-  override watchUse(): () => Use {
-    const [uses, writes] = [this.#uses, this.#writes];
+  /** Any statement leaves a doubt, because a queue can send one of the work in the async context of its caller. */
+  override watchUse(work: object): () => Use {
+    const uses = this.#uses;
     return () => {
       const unsent = this.#readUnsent();
-      if (this.#writes > writes || unsent === 'written') return 'written';
+      if (this.#writers.has(work) || unsent === 'written') return 'written';
       return uses !== undefined && uses === this.#uses ? unsent : 'unknown';
     };
   }
@@ -125,7 +125,7 @@ export class TransactionWatch extends Keeper implements Snapshot {
   }
 
   written(): void {
-    this.#writes++;
+    for (const scope of scopesOf()) this.#writers.add(scope);
   }
 
   /**

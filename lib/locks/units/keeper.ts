@@ -60,8 +60,8 @@ export class Keeper {
     else listener();
   }
 
-  /** Returns a function that tells later what has happened to the keeper since now. */
-  watchUse(): () => Use {
+  /** Returns a function that tells later what the work of this scope, which begins now, has done with the keeper. */
+  watchUse(_work: object): () => Use {
     return () => 'unknown';
   }
 

@@ -23,7 +23,7 @@ export class Keeping {
     around: readonly KeptKeys[],
   ) {
     this.#around = around.filter(({ keeper }) => keeper.isOpen);
-    this.#readUses = this.#around.map(({ keeper }) => keeper.watchUse());
+    this.#readUses = this.#around.map(({ keeper }) => keeper.watchUse(scope));
   }
 
   /**

@@ -474,17 +474,17 @@ export function commitInside(what: keyof typeof COMMITS, invoker?: 'emit' | 'emi
 }
 
 /**
- * The method commits a claim, and writes in the transaction of its caller, which is rolled back. A worker of the caller
+ * The method commits other work, and writes in the transaction of its caller, which is rolled back. A worker of the caller
  * sends that write, so it has the async context of a write that the caller makes itself.
  */
 export function deliverThroughWorker(): Promise<void> {
-  return run(async (wallets) => {
+  return run(async (wallets, locks) => {
     for (const last of [rollBack, idle]) {
       const delivery = async (tx: unknown): Promise<void> => {
         const task = Promise.withResolvers<void>();
         const worker = task.promise.then(() => increment(tx));
         await wallets.addOnce(async () => {
-          await commitClaim();
+          await COMMITS['a claim of another lock'](locks);
           task.resolve();
           await worker;
         }, given(tx));
@@ -499,7 +499,7 @@ export function deliverThroughWorker(): Promise<void> {
  * The method saves all of its work with a claim, while its caller writes in parallel, and then rolls back.
  * Returns whether the work counts as done, and the logged errors.
  */
-export function commitBesideCaller(completes: boolean): Promise<[boolean, string[]]> {
+export function commitBesideCaller(): Promise<[boolean, string[]]> {
   return run(async (wallets, locks) => {
     const delivery = async (tx: unknown): Promise<void> => {
       const begun = Promise.withResolvers<void>();
@@ -508,7 +508,6 @@ export function commitBesideCaller(completes: boolean): Promise<[boolean, string
         begun.resolve();
         await written;
         await commitClaim();
-        if (completes) await LockManager.current()!.complete();
       };
       await wallets.addOnce(work, given(tx)).then(rollBack);
     };

@@ -112,15 +112,13 @@ function testLibrary(versions: string, library: string, kind: Parameters<typeof 
 
   // That package makes the data source stand for the current transaction, in which `fencedTransaction` is refused.
   if (kind !== 'typeorm-transactional') {
-    it('repeats work with a committed claim whose write a worker of its caller has sent', async () => {
+    it('repeats work without a committed claim whose write a worker of its caller has sent', async () => {
       await programs('deliverThroughWorker');
       expect(await readCounter()).toBe(1);
     });
 
-    it('needs `complete()` if the caller writes in parallel, because that write looks the same', async () => {
-      const advice = expect.stringContaining('`await lock.complete()`');
-      expect(await programs('commitBesideCaller', false)).toEqual([false, [advice]]);
-      expect(await programs('commitBesideCaller', true)).toEqual([true, []]);
+    it('saves the marker of a committed claim although the caller writes in parallel', async () => {
+      expect(await programs('commitBesideCaller')).toEqual([true, []]);
     });
 
     it('counts the commit of a locked helper for the method, but not in a listener of `emit`', async () => {
