@@ -4,14 +4,12 @@ import type { ArgumentsHost, ExceptionFilter, NestInterceptor, Type } from '@nes
 import { ExpressAdapter } from '@nestjs/platform-express';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { LockBusyError, LockLostError, WithLock, type Lock, type LockManager } from 'nestjs-fenced-lock';
-import { readFileSync } from 'node:fs';
 import type { ServerResponse } from 'node:http';
 import { catchError, finalize, throwError } from 'rxjs';
 import { deferred } from './deferred.js';
 import { letServerReact, PLATFORMS } from './intercepted-route.js';
+import { NEST_VERSION } from './nest-version.js';
 import { answerOf, closeApplications, startRoutes } from './route-application.js';
-
-const IS_NEST_10 = /"version": "10\./.test(readFileSync('node_modules/@nestjs/core/package.json', 'utf8'));
 
 const holders: Lock[] = [];
 
@@ -164,7 +162,7 @@ describe.each(PLATFORMS)('On %s', (platform) => {
     ['an Observable', [], (error) => throwError(() => error)],
   ])('a filter that returns %s (for %p)', (_, catches, filter) => {
     // Nest 10 ignores the result of a filter for any error, so the request stays open until the filter answers.
-    if (IS_NEST_10) {
+    if (NEST_VERSION === 10) {
       it('must answer itself', async () => {
         const answerLater: Setup['filter'] = (error, response) => {
           void letServerReact().then(() => answerAgain(error, response));

@@ -9,6 +9,7 @@ import * as rx from 'rxjs';
 import { deferred } from './deferred.js';
 import { FakeTransaction } from './fake-transaction.js';
 import { FORMS, gate, letServerReact, ONCE, PLATFORMS, startIntercepted, transaction } from './intercepted-route.js';
+import { NEST_VERSION } from './nest-version.js';
 import { answerOf, closeApplications, startRoutes, until } from './route-application.js';
 
 afterEach(async () => {
@@ -27,6 +28,9 @@ const failsFirst = (): (() => void) => {
     if (++calls === 1) throw new Error('Could not serialize.');
   };
 };
+
+// Before version 12, Nest never sends a result after a teardown has thrown, also on a route without a lock.
+const TEARDOWN_ENDINGS = NEST_VERSION < 12 ? ['fails'] : ['answers', 'fails'];
 
 const COMMITS: Record<string, (commit: () => Promise<void>) => NestInterceptor> = {
   promise: transaction,
@@ -107,22 +111,23 @@ describe.each(PLATFORMS.flatMap((platform) => FORMS.map((form) => ({ platform, f
       expect(await isDone()).toBe(!fails);
     });
 
-    it.each([
-      ['answers', undefined],
-      ['fails', () => Promise.reject(new Error('Declined.'))],
-    ])('is released without an uncaught error if a `finalize` throws after the method %s', async (_, work) => {
-      const uncaught = (rx.config.onUnhandledError = jest.fn());
-      try {
-        const interceptors = [piping(rx.identity), piping(rx.finalize(failsFirst()))];
-        const { post, isDone } = await startIntercepted({ ...route, interceptors, ...(work && { work }) });
-        expect(await post()).toMatch(work ? /^500/ : '201 paid');
-        await isDone();
-        await new Promise((resolve) => setTimeout(resolve));
-        expect(uncaught).not.toHaveBeenCalled();
-      } finally {
-        rx.config.onUnhandledError = null;
-      }
-    });
+    it.each(TEARDOWN_ENDINGS)(
+      'is released without an uncaught error if a `finalize` throws after the method %s',
+      async (ending) => {
+        const work = ending === 'fails' ? () => Promise.reject(new Error('Declined.')) : undefined;
+        const uncaught = (rx.config.onUnhandledError = jest.fn());
+        try {
+          const interceptors = [piping(rx.identity), piping(rx.finalize(failsFirst()))];
+          const { post, isDone } = await startIntercepted({ ...route, interceptors, ...(work && { work }) });
+          expect(await post()).toMatch(work ? /^500/ : '201 paid');
+          await isDone();
+          await new Promise((resolve) => setTimeout(resolve));
+          expect(uncaught).not.toHaveBeenCalled();
+        } finally {
+          rx.config.onUnhandledError = null;
+        }
+      },
+    );
 
     it('is acquired again when an interceptor retries a failed method', async () => {
       const setup = { ...route, interceptors: [piping(rx.retry(1))], work: failsFirst() };
