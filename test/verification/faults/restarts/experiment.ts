@@ -1,6 +1,7 @@
 import { Injectable, type INestApplicationContext } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import { Cron, ScheduleModule } from '@nestjs/schedule';
+import { Cron, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
+import { CronTime } from 'cron';
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { DistributedLockModuleOptions, Lock, LockManager } from '../../../../lib/index.js';
@@ -46,6 +47,7 @@ const ASK_EVERY_MS = 20;
 const LONGEST_PAUSE_MS = 50_000;
 /** An instance that finds a run without its lock repeats it within this time. */
 const REPEAT_MS = 3000;
+const HALF_A_DAY_MS = 43_200_000;
 
 async function oneServer(saves: boolean): Promise<Setup> {
   const server = await RedisServer.start();
@@ -98,10 +100,9 @@ export async function runExperiment(experiment: Experiment): Promise<Result> {
   const job = { runs: 0, end: Promise.withResolvers<void>() };
   const stopAsking = new AbortController();
   try {
-    const dueAt = new Date(Date.now() + 5000);
     const start = async (index: number): Promise<LockManager> => {
       const version = index === 0 ? experiment.holder : 'new';
-      const app = await startApplication(version, setup.nodeOf(index), dueAt, () => (job.runs++, job.end.promise));
+      const app = await startApplication(version, setup.nodeOf(index), () => (job.runs++, job.end.promise));
       apps.push(app);
       return app.get(VERSIONS[version].LockManager);
     };
@@ -109,6 +110,7 @@ export async function runExperiment(experiment: Experiment): Promise<Result> {
     const others = await Promise.all(Array.from({ length: INSTANCES - 1 }, (_, index) => start(index + 1)));
     const holder = await start(0);
     const lock = await holder.acquire('report', { wait: '10s' });
+    scheduleBilling(apps);
     await eventually(() => job.runs > 0 || Promise.reject(new Error('The job has not started')));
 
     const askers = (experiment.endsEarly ? [holder, ...others] : others).map((locks) => new Asker(locks, lock));
@@ -160,18 +162,27 @@ class Asker {
   }
 }
 
+function dailyIn(ms: number): string {
+  const dueAt = new Date(Date.now() + ms);
+  return `${dueAt.getUTCSeconds()} ${dueAt.getUTCMinutes()} ${dueAt.getUTCHours()} * * *`;
+}
+
+/** A time that is chosen before the start can pass during it, and a new job doesn't catch up on that. */
+function scheduleBilling(apps: readonly INestApplicationContext[]): void {
+  const daily = dailyIn(2000);
+  for (const app of apps) app.get(SchedulerRegistry).getCronJob('billing').setTime(new CronTime(daily, 'UTC'));
+}
+
 function startApplication(
   version: VersionName,
   node: Node,
-  dueAt: Date,
   work: () => Promise<void>,
 ): Promise<INestApplicationContext> {
   const { DistributedLockModule, WithLock } = VERSIONS[version];
-  const daily = `${dueAt.getUTCSeconds()} ${dueAt.getUTCMinutes()} ${dueAt.getUTCHours()} * * *`;
 
   @Injectable()
   class Billing {
-    @Cron(daily, { timeZone: 'UTC' })
+    @Cron(dailyIn(HALF_A_DAY_MS), { name: 'billing', timeZone: 'UTC' })
     @WithLock('billing', { catchUp: '1h' })
     async bill(): Promise<void> {
       await work();
