@@ -117,6 +117,14 @@ describe('Calls that wait for each other', () => {
     expect(Math.max(...entries.mock.calls.map(([, entry]) => entry.length))).toBeLessThanOrEqual(500);
   });
 
+  it('lose only one if its failure also ends another cycle', async () => {
+    const { locks, nest, sleep, outcomesAfter, warnings } = start();
+    const callForA = () => locks.withLock('a', WAIT, idle);
+    const work = async () => void (await Promise.all([callForA(), callForA()]));
+    const calls = [nest(locks, 'a', 'b'), sleep(5).then(() => locks.withLock('b', work))];
+    expect([await outcomesAfter(2000, calls), warnings.length]).toEqual([['done', 'deadlock'], 1]);
+  });
+
   it('lose a call that can be repeated before a queue job, and that before a listener', async () => {
     const { locks, nest, sleep, outcomesAfter } = start();
     const inListener = (outer: string, inner: string) => new HandlerUnit().run(() => nest(locks, outer, inner));

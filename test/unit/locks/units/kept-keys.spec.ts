@@ -123,6 +123,19 @@ describe('A key that a transaction keeps', () => {
     expect([await runs('a', once('pay')), await runs('a', once('ship'))]).toEqual([runsAgain, runsAgain]);
   });
 
+  it.each<[number, unknown]>([
+    [4000, { value: 'ran' }],
+    [6000, { error: expect.any(LockBusyError) }],
+  ])('leaves a call the rest of its `wait` for a key that is busy for %i ms', async (busyMs, expected) => {
+    const { call, memory, runtime, tx } = start();
+    await memory.acquire('a', 'another instance', busyMs);
+    const both = watch(call(tx, ['a', 'b'], { wait: '5s' }, () => 'ran'));
+    await runtime.advance(2000);
+    await call(tx, 'b', {});
+    await runtime.advance(5000);
+    expect(both.outcome).toEqual(expected);
+  });
+
   it('saves the marker at once after `complete()` and after a guarded transaction of the method', async () => {
     const { call, runs, tx } = start();
     const db = { transaction: idle };

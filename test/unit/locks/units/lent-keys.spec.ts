@@ -73,6 +73,17 @@ describe('A unit that lends the keys of one call', () => {
     expect([await locks.isLocked('a'), await locks.isLocked('c')]).toEqual([false, false]);
   });
 
+  it('lets a signal end the wait of a borrower for its turn', async () => {
+    const { inside, locks, runtime } = await lend();
+    const [giveUp, reason] = [new AbortController(), new Error('The user has left.')];
+    void inside(() => locks.withLock('a', () => new Promise<void>((end) => runtime.timers.start(end, 2000))));
+    const second = watch(inside(() => locks.withLock('a', { signal: giveUp.signal }, () => 'ran')));
+    await runtime.advance(100);
+    giveUp.abort(reason);
+    await runtime.advance(100);
+    expect(second.outcome).toEqual({ error: reason });
+  });
+
   it('lets a borrower re-enter its lock without waiting for itself', async () => {
     const { inside, locks, runtime } = await lend();
     const inner = () => locks.withLock('a', { reentrant: true, wait: '1m' }, () => 'ran');

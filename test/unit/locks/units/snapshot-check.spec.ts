@@ -3,7 +3,10 @@ import { LockManager, LockOptionsError, WithLock, type WithLockDecoratorOptions 
 import { withLocks } from 'nestjs-fenced-lock/testing';
 import { readTransaction, requireEnd } from '../../../../lib/fencing/observed-transactions.js';
 import { TransactionWatch } from '../../../../lib/fencing/transactions/transaction-watch.js';
+import { withSettings } from '../../../../lib/locks/lock.options.js';
+import { Keeper } from '../../../../lib/locks/units/keeper.js';
 import { findScope } from '../../../../lib/locks/units/lock-scope.js';
+import { runInUnit } from '../../../../lib/locks/units/unit.js';
 import { HandlerUnit } from '../../../../lib/nest/calls/handler-unit.js';
 import { FakeTransaction } from '../../../integration/nest/fake-transaction.js';
 import { manualLocks } from '../../../support/locks/manual-locks.js';
@@ -133,6 +136,17 @@ describe('A call in a transaction that reads from a snapshot', () => {
       const { locks, read } = startInContext();
       await using _ = await locks.acquire('number');
       expect(await read()).toBe('read');
+    });
+
+    it('is refused if a route has lent it only a part of its keys', async () => {
+      const { locks, read, tx } = start();
+      const route = new Keeper();
+      await locks.withLock('order', withSettings({}, { keptBy: route }), () => undefined);
+      locks.context.keepers.searchWith(() => [readTransaction(tx)!]);
+      const call = runInUnit({ isOpen: false, findLender: () => route }, () =>
+        locks.withLock(['order', 'number'], read),
+      );
+      await expect(call).rejects.toThrow(REFUSAL);
     });
 
     it.each([true, false])('runs in a listener only if its sender does not await it: %s', async (isDetached) => {
