@@ -279,6 +279,10 @@ describe('A transaction that does not show its end', () => {
     await locks.withLock('a', () => call(unseen, 'a', { reentrant: true }, work));
     expect(work).toHaveBeenCalledTimes(1);
   });
+
+  it('is accepted by a reader, whose lock need not outlast it', async () => {
+    expect(await start().call(unseen, 'a', { mode: 'shared' }, () => 'ran')).toBe('ran');
+  });
 });
 
 describe('A `oncePerTick` method in a transaction', () => {

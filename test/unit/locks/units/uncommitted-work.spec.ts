@@ -12,8 +12,9 @@ import {
 import { withLocks } from 'nestjs-fenced-lock/testing';
 import type { HeldLock } from '../../../../lib/locks/holding/held-lock.js';
 import { findScope } from '../../../../lib/locks/units/lock-scope.js';
-import type { LockSettings } from '../../../../lib/locks/lock.options.js';
+import { withSettings, type LockSettings } from '../../../../lib/locks/lock.options.js';
 import { TaskGroup } from '../../../../lib/locks/shutdown/task-group.js';
+import { Keeper } from '../../../../lib/locks/units/keeper.js';
 import { PendingMarker } from '../../../../lib/locks/units/kept-keys.js';
 import { TransactionWatch } from '../../../../lib/fencing/transactions/transaction-watch.js';
 import { FakeTransaction } from '../../../integration/nest/fake-transaction.js';
@@ -84,6 +85,74 @@ describe('Work with `once` in a transaction', () => {
     kept.addMarker(new PendingMarker(lock, named({ once: 'pay' }), undefined, [kept.keeper]));
     expect(kept.hasDone(['a', 'b'], named({ once: 'renamed', aliases: ['pay'] }))).toBe(true);
     expect(kept.hasDone(['a'], named({ once: 'pay', usesFirstKeyOnly: true }))).toBe(true);
+  });
+
+  it('counts as done under each of several keys', async () => {
+    const { call, locks, tx } = start();
+    for (const key of ['a', 'b']) await call([tx], key, once('pay'));
+    await tx.commit();
+    expect([await locks.isDone('a', 'pay'), await locks.isDone('b', 'pay')]).toEqual([true, true]);
+  });
+
+  it('follows a transaction that it has used, although it has left another one alone', async () => {
+    const { call, locks, other, tx } = start();
+    await call([tx, other], 'a', once('pay'), async () => {
+      await tx.query('UPDATE wallets SET balance = 0');
+      findScope()!.committed('other work');
+    });
+    await Promise.all([tx.rollBack(), other.commit()]);
+    expect(await locks.isDone('a', 'pay')).toBe(false);
+  });
+
+  it('survives a rollback after a committed claim, also if it commits further work', async () => {
+    const { call, locks, tx } = start();
+    await call([tx], 'a', once('pay'), async () => {
+      findScope()!.committed('a claim');
+      findScope()!.committed('other work');
+      await tx.query('SELECT balance FROM wallets');
+    });
+    await tx.rollBack();
+    expect(await locks.isDone('a', 'pay')).toBe(true);
+  });
+
+  it('is reported if its key is found to be taken at the commit', async () => {
+    const { call, locks, memory, tx, warnings } = start();
+    for (const name of ['pay', 'ship']) await call([tx], 'a', once(name));
+    await steal(memory, 'a');
+    await tx.commit();
+    expect(await locks.isDone('a', 'pay')).toBe(false);
+    expect(warnings).toEqual([expect.stringContaining('not held any more')]);
+  });
+
+  it('is reported if the store never takes its marker', async () => {
+    const { call, runtime, store, tx, warnings } = start();
+    for (const name of ['pay', 'ship']) await call([tx], 'a', once(name));
+    store.fail('markDone', 'reject');
+    await Promise.all([tx.commit(), runtime.advance(600_000)]);
+    expect(warnings).toContainEqual(expect.stringContaining('can run again'));
+  });
+
+  it.each([
+    ['work; transaction succeeds; route succeeds', true],
+    ['work; route succeeds; transaction succeeds', true],
+    ['work; transaction succeeds; route fails', false],
+    ['work; route succeeds; transaction fails', false],
+    ['work; transaction fails; route succeeds', false],
+    ['work; route fails; transaction succeeds', false],
+    ['transaction fails; work; route succeeds', false],
+  ])('on a route counts as done only if both succeed: %s', async (text, isDone) => {
+    const { locks } = start();
+    const keepers: Record<string, Keeper> = { route: new Keeper(), transaction: new Keeper() };
+    const [during, after] = text.split('work; ').map((part) => part.split('; ').filter(Boolean));
+    const takeSteps = async (steps: string[]) => {
+      for (const [name, outcome] of steps.map((step) => step.split(' ')))
+        await keepers[name!]!.end(outcome === 'succeeds');
+    };
+    const passedKeepers = [{ isOpen: () => true, watch: () => keepers['transaction'] }];
+    const options = withSettings(once('pay'), { keptBy: keepers['route']!, passedKeepers });
+    await locks.withLock('a', options, () => takeSteps(during!));
+    await takeSteps(after!);
+    expect(await locks.isDone('a', 'pay')).toBe(isDone);
   });
 
   it('is not repeated by a call that also has another transaction', async () => {
@@ -240,6 +309,18 @@ describe('A call that uses the keys of its transaction', () => {
     await expect(call([tx], ['a', 'b'])).rejects.toMatchObject({ key: 'b', retryAfterMs: 60_000 });
   });
 
+  it('does not begin if its signal ends the wait for a `minHold`', async () => {
+    const { locks, runtime } = start();
+    const [transaction, giveUp, work] = [new Keeper(), new AbortController(), jest.fn()];
+    locks.context.keepers.searchWith(() => [{ isOpen: () => true, watch: () => transaction }]);
+    await locks.withLock('a', { minHold: '1m' }, ran);
+    const second = watch(locks.withLock('a', { wait: '2m', signal: giveUp.signal }, work));
+    await runtime.advance(1000);
+    giveUp.abort();
+    await runtime.advance(1000);
+    expect([second.outcome, work.mock.calls]).toEqual([{ error: giveUp.signal.reason }, []]);
+  });
+
   it('cannot transfer them', async () => {
     const { call, tx } = start();
     await call([tx], 'a');
@@ -254,6 +335,34 @@ describe('The end of a transaction', () => {
     expect(await locks.isLocked('a')).toBe(true);
     await other.commit();
     expect(await locks.isLocked('a')).toBe(false);
+  });
+
+  it('does not spare the check of the lock for another transaction of the same call', async () => {
+    const { call, memory, other, tx } = start();
+    const work = () => tx.commit().then(() => steal(memory, 'a'));
+    await expect(call([tx, other], 'a', {}, work)).rejects.toMatchObject({ name: 'LockLostError' });
+  });
+
+  it('counts only once, and is also told to a late listener', async () => {
+    const [transaction, listener] = [new Keeper(), jest.fn()];
+    const work = transaction.workEnded();
+    await transaction.end(true);
+    await transaction.end(false);
+    transaction.onEnd(listener);
+    expect([transaction.hasSucceeded, work.isUndone, listener.mock.calls.length]).toEqual([true, false, 1]);
+  });
+
+  it('is awaited by a call that needs one of its keys and a further one', async () => {
+    const { locks, runtime, store } = start();
+    const transaction = new TransactionWatch();
+    await locks.withLock('a', withSettings({}, { keptBy: transaction }), ran);
+    store.fail('release', 'hang');
+    void transaction.end(true);
+    const next = watch(locks.withLock(['a', 'b'], ran));
+    await runtime.advance(100);
+    store.heal();
+    await runtime.advance(100);
+    expect(next.outcome).toEqual({ value: 'ran' });
   });
 
   it('is settled only when its keys are free', async () => {
