@@ -125,6 +125,22 @@ describe('Calls that wait for each other', () => {
     expect([await outcomesAfter(2000, calls), warnings.length]).toEqual([['done', 'deadlock'], 1]);
   });
 
+  it('are found after another wait has ended', async () => {
+    const { locks, nest, sleep, outcomesAfter } = start();
+    const calls = [
+      nest(locks, 'a', 'b'),
+      sleep(5).then(() => nest(locks, 'b', 'a')),
+      nest(locks, 'c', 'a', { wait: '500ms' }),
+    ];
+    expect(await outcomesAfter(2000, calls)).toEqual(['done', 'deadlock', 'LockBusyError']);
+  });
+
+  it('are found between instances if an earlier call wants the same key', async () => {
+    const { locks, instance, nest, sleep, outcomesAfter } = start();
+    const calls = [nest(locks, 'c', 'b'), nest(locks, 'a', 'b'), sleep(5).then(() => nest(instance(), 'b', 'a'))];
+    expect(await outcomesAfter(4000, calls)).toEqual(['done', 'done', 'deadlock']);
+  });
+
   it('lose a call that can be repeated before a queue job, and that before a listener', async () => {
     const { locks, nest, sleep, outcomesAfter } = start();
     const inListener = (outer: string, inner: string) => new HandlerUnit().run(() => nest(locks, outer, inner));
@@ -228,6 +244,44 @@ describe('No call fails for a deadlock', () => {
       locks.withLock('b', options, () => sleep(10).then(() => locks.withLock('a', WAIT, idle))),
     ];
     expect(await outcomesAfter(6000, calls)).toEqual(['LockBusyError', 'done']);
+  });
+
+  it('if a transaction waits for a holder, which waits for a third one', async () => {
+    const { locks, instance, inTransaction, nest, sleep, outcomesAfter } = start();
+    const tx = new FakeTransaction();
+    const book = async (): Promise<void> => {
+      for (const key of ['c', 'a']) await inTransaction(tx, key);
+    };
+    const calls = [locks.withLock('b', () => sleep(8000)), nest(instance(), 'a', 'b'), sleep(5).then(book)];
+    expect(await outcomesAfter(9000, calls)).toEqual(['done', 'done', 'done']);
+  });
+
+  it('if the `wait` of another one is nearly over', async () => {
+    const { locks, nest, sleep, outcomesAfter } = start();
+    const calls = [nest(locks, 'a', 'b', { wait: '1200ms' }), sleep(5).then(() => nest(locks, 'b', 'a'))];
+    expect(await outcomesAfter(2000, calls)).toEqual(['LockBusyError', 'done']);
+  });
+
+  it('if the other wait has ended, and its own has begun, while the logs were read', async () => {
+    const { locks, memory, runtime, nest, sleep, outcomesAfter } = start((store) =>
+      withMethods(store, { readLogs: (names) => store.readLogs(names).then((logs) => sleep(1500).then(() => logs)) }),
+    );
+    const other = new LockManager(memory, {}, runtime);
+    const work = async (): Promise<void> => {
+      await sleep(10);
+      await other.withLock('b', { wait: '4200ms' }, idle).catch(idle);
+      await sleep(6000);
+    };
+    const waitsLate = async (): Promise<void> => {
+      await sleep(4300);
+      await locks.withLock('a', WAIT, idle);
+    };
+    const calls = [
+      other.withLock('a', work),
+      sleep(5).then(() => locks.withLock('b', waitsLate)),
+      nest(locks, 'c', 'a'),
+    ];
+    expect(await outcomesAfter(12_000, calls)).toEqual(['done', 'done', 'done']);
   });
 
   it('if the entry of another instance is left over from a wait that has ended', async () => {

@@ -1,4 +1,5 @@
-import { describe, expect, it } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
+import { YoungMap } from '../../../../../lib/common/young-map.js';
 import { lockName } from '../../../../../lib/stores/redis/node/key-names.js';
 import type { NodeReply, NodeRequest } from '../../../../../lib/stores/redis/node/lock-node.js';
 import { Grants } from '../../../../../lib/stores/redis/roll-call/grants.js';
@@ -54,6 +55,12 @@ describe('The grants of an instance', () => {
     const { grants, send } = start();
     send(request(verb));
     expect(grants.findValid()).toEqual([]);
+  });
+
+  it('keep nothing in memory for an owner without a lock', () => {
+    using deletions = jest.spyOn(YoungMap.prototype, 'delete');
+    start().send(request('release'));
+    expect(deletions.mock.calls).toEqual([['me']]);
   });
 
   it('have the highest token that a lock has got', () => {

@@ -50,7 +50,7 @@ function start({ allUpgraded = false, hasFallback = false } = {}) {
     await setImmediate();
     return next().reportsFor === 'second';
   }
-  const first = next();
+  const first = { ...next(), isCovered: rollCall.covers(100) };
   checkIn();
   return { clock, client, listener, rollCall, unconfirmed, publish, next, checkIn, send, restart, first };
 }
@@ -81,6 +81,13 @@ describe('The copy of the roster', () => {
     expect(idsOf(world.next())).toContain(UNKNOWN);
   });
 
+  it('gets a join also while the other channel is not confirmed', () => {
+    const { next, publish, unconfirmed } = start();
+    unconfirmed.add(PROBES);
+    publish(`${JOINED}new`);
+    expect(idsOf(next())).toContain('new');
+  });
+
   it('is not read again for a hand-off, the join of this instance, or a closed subscription', () => {
     const { listener, publish, unconfirmed } = start();
     publish('a hand-off', PROBES);
@@ -99,9 +106,9 @@ describe('The copy of the roster', () => {
 
 describe('The entry of an instance', () => {
   it('covers a lease only if it outlasts it', () => {
-    const { clock, rollCall } = start();
+    const { clock, first, rollCall } = start();
     clock.ms = 100_000;
-    expect([rollCall.covers(30_000), rollCall.covers(60_000)]).toEqual([true, false]);
+    expect([first.isCovered, rollCall.covers(30_000), rollCall.covers(60_000)]).toEqual([false, true, false]);
   });
 
   it('is extended for the longest lease, and never gets shorter', () => {
@@ -145,7 +152,7 @@ describe('The entry of an instance', () => {
 describe('An old release', () => {
   it('is looked for unless the check-in is routine, and no message can have been missed', () => {
     const { checkIn, first, next, publish, unconfirmed } = start();
-    const checkIns = [first, next(false), next()];
+    const checkIns: { readsProtocol: boolean }[] = [first, next(false), next()];
     publish(`${JOINED}new`);
     checkIns.push(next());
     unconfirmed.add(ROSTER);
