@@ -96,6 +96,14 @@ describe('A release that writes the marks of its work', () => {
     expect(separateMarks).not.toHaveBeenCalled();
   });
 
+  it('writes those of each lock that one unit has kept', async () => {
+    const { locks } = start();
+    const keptBy = new Keeper();
+    for (const key of ['a', 'b']) await locks.withLock(key, withSettings(ONCE, { keptBy }), ran);
+    await keptBy.end(true);
+    expect([await locks.isDone('a', 'import'), await locks.isDone('b', 'import')]).toEqual([true, true]);
+  });
+
   it('keeps the key for its `minHold` if the store never confirms them', async () => {
     const { locks, outage, runtime } = start();
     outage.isActive = true;

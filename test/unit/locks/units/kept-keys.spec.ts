@@ -251,6 +251,16 @@ describe('A key that a transaction keeps', () => {
     for (const key of ['a', 'b']) expect((await memory.inspect(key)).owner).toBeFalsy();
   });
 
+  it('lets a shutdown end the wait of a call for a `minHold`', async () => {
+    const { call, locks, runtime, tx } = start();
+    await call(tx, 'a', { minHold: '1h' });
+    const second = watch(call(tx, 'a', { wait: '2h' }));
+    await runtime.advance(100);
+    void locks.shutdown();
+    await runtime.advance(60_000);
+    expect(second.outcome).toEqual({ error: expect.objectContaining({ code: 'LOCK_SHUTDOWN' }) });
+  });
+
   it('passes its loss to a call that uses it', async () => {
     const { call, memory, runtime, tx } = start();
     await call(tx, 'a', {});
