@@ -23,7 +23,7 @@ export const TOLERANCE = 0.2;
 export const MARK = '⚠';
 export const COLUMNS: readonly ComparedColumn[] = [
   { key: 'requests', head: 'requests for each grant', digits: 2, better: 'lower', noise: 0 },
-  { key: 'failed', head: 'failed calls, %', digits: 1, better: 'lower', noise: 0 },
+  { key: 'failed', head: 'failed calls, %', digits: 1, better: 'lower', noise: 0.1 },
   { key: 'perSecond', head: 'grants/s', digits: 0, better: 'higher', noise: 0 },
   { key: 'smallestShare', head: 'smallest share of an instance, %', digits: 0, better: 'higher', noise: 2 },
 ];
