@@ -63,14 +63,12 @@ function columnsOf(sql: string): object {
   return { token: 'pg/int8@1', ...(sql.endsWith('AS timeout') && { timeout: text }) };
 }
 
-function routeTransaction(tx: object, gate: StatementGate): object {
-  // `tx` inherits from an object of this transaction alone, which also runs the statements of `tx.orm`.
-  const scope = Object.getPrototypeOf(tx);
-  const prepared = ['preparedStatementExecute', 'preparedStatementQuery'].map((name) => keyOf(scope, name));
-  gate.patches.requireMethods(scope, ['execute', 'query', 'transaction', ...prepared]);
-  gate.patches.requireMethods(scope[keyOf(scope, 'activitySource')], ['startActivity']);
-  route(scope, gate);
-  return tx;
+function routeTransaction(tx: any, gate: StatementGate): object {
+  const prepared = ['preparedStatementExecute', 'preparedStatementQuery'].map((name) => keyOf(tx, name));
+  gate.patches.requireMethods(tx, ['execute', 'query', 'transaction', ...prepared]);
+  // `tx.orm` starts each of its calls there, and never uses the methods of `tx`.
+  gate.patches.requireMethods(tx[keyOf(tx, 'activitySource')], ['startActivity']);
+  return route(tx, gate);
 }
 
 /** Routes the statements of a transaction through the gate, with those of its savepoints and of each call of the ORM. */
@@ -111,5 +109,7 @@ function textOf(plan: any): unknown {
 
 /** Prisma doesn't register its symbols, so only their descriptions identify them. Without one, it returns the name. */
 function keyOf(scope: object, name: string): PropertyKey {
-  return Object.getOwnPropertySymbols(scope).find((symbol) => symbol.description === name) ?? name;
+  // Version 8.0 keeps them in the prototype of `tx`.
+  const symbols = [scope, Object.getPrototypeOf(scope) ?? {}].flatMap(Object.getOwnPropertySymbols);
+  return symbols.find((symbol) => symbol.description === name) ?? name;
 }
