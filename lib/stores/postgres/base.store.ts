@@ -1,7 +1,9 @@
-import { toStoreHealth, type StoreHealth, type StoreObserver } from '../lock-store.js';
+import { toStoreHealth, type KeyPage, type KeyQuery, type StoreHealth, type StoreObserver } from '../lock-store.js';
 import type { HeldKey, HeldKeys } from '../support/held-keys.js';
 import type { LogArchive, SharedLogs } from '../support/shared-logs.js';
+import { forceRelease } from './force-release.js';
 import { LogTable } from './log-table.js';
+import { listKeys } from './query-results.js';
 import type { Row } from './session/pg-client.js';
 import type { ReconnectingSession } from './session/reconnecting-session.js';
 import type { CallStatement, ParameterTypes, Values } from './session/statement.js';
@@ -31,11 +33,13 @@ export abstract class BasePostgresStore {
    * Sends a statement. Rejects with a `LockUnavailableError` for `key`.
    * @internal
    */
-  protected abstract query<P extends ParameterTypes>(
+  protected query<P extends ParameterTypes>(
     key: string,
     statement: CallStatement<P>,
     values: Values<P>,
-  ): Promise<readonly Row[]>;
+  ): Promise<readonly Row[]> {
+    return this.connection.query(key, statement, values);
+  }
 
   /** The address of the database, for the log. */
   get description(): string {
@@ -83,6 +87,14 @@ export abstract class BasePostgresStore {
   /** Keeps the history of jobs out of the logs that each instance reads. */
   get logArchive(): LogArchive {
     return this.#logs;
+  }
+
+  list(keyQuery: KeyQuery): Promise<KeyPage> {
+    return listKeys(keyQuery, this.held, this.connection);
+  }
+
+  forceRelease(key: string, owner?: string): Promise<boolean> {
+    return forceRelease(key, owner, this.connection);
   }
 
   /** Calls `listener` when the lock is lost. Returns the unsubscribe function. */

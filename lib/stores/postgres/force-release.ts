@@ -91,24 +91,24 @@ const FIND_ENDED = sessionStatement({
 
 /**
  * Releases a lock that another session may hold, by notifying the holder until it responds. Returns false if there was
- * nothing to release. `sender` sends the statements.
+ * nothing to release.
  * @throws LockUnavailableError that names the session with the lock, if it has not responded after about `timeout`
  */
 export async function forceRelease(
   key: string,
   expectedOwner: string | undefined,
   connection: ReconnectingSession,
-  sender: Pick<ReconnectingSession, 'query'> = connection,
 ): Promise<boolean> {
   const id = connection.idOf(key);
-  if (expectedOwner === undefined && (await sender.query(key, END_READERS, { id: id.lock })).length > 0) return true;
+  if (expectedOwner === undefined && (await connection.query(key, END_READERS, { id: id.lock })).length > 0)
+    return true;
   const values = { id: id.lock, waiters: id.waiters, expected_owner: expectedOwner };
-  const wasLocked = (await sender.query(key, END_LOCK, values)).length > 0;
+  const wasLocked = (await connection.query(key, END_LOCK, values)).length > 0;
   if (!wasLocked && expectedOwner !== undefined) return false;
   let pid: number | undefined;
   const backoff = new Backoff(10, Infinity);
   for (let count = 0, waitedMs = 0; ; waitedMs += backoff.pauseMs(count++)) {
-    const [holder] = await sender.query(key, NOTIFY_HOLDER, { id: id.lock, first_pid: pid });
+    const [holder] = await connection.query(key, NOTIFY_HOLDER, { id: id.lock, first_pid: pid });
     if (!holder) return wasLocked;
     pid = holder['pid'] ? Number(holder['pid']) : undefined;
     if (waitedMs >= connection.settings.timeoutMs) {

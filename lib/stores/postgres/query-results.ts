@@ -25,15 +25,11 @@ export function refusedByOwnLock({ lease, owner }: HeldKey): AcquireResult {
   return { acquired: false, retryAfterMs: Math.ceil(lease.remaining), owner };
 }
 
-/** Reads the state of a lock. `sender` sends the statements. */
-export async function readLock(
-  key: string,
-  { lock, waiters }: LockId,
-  sender: Pick<ReconnectingSession, 'query'>,
-): Promise<Row> {
+/** Reads the state of a lock. */
+export async function readLock(key: string, { lock, waiters }: LockId, connection: ReconnectingSession): Promise<Row> {
   const values = { id: lock, waiters };
   // The table of completed work may be missing. After any other error, the second statement does no harm.
-  const rows = await sender.query(key, INSPECT, values).catch(() => sender.query(key, INSPECT_LOCK, values));
+  const rows = await connection.query(key, INSPECT, values).catch(() => connection.query(key, INSPECT_LOCK, values));
   return rows[0] ?? {};
 }
 
@@ -64,18 +60,17 @@ const CURSOR = /^-?\d{1,19}$/;
 /** After this many queries, the page ends, even if it is not full. */
 const MAX_QUERIES = 20;
 
-/** Lists the locked keys in the order of their ids. The cursor is the last id. `sender` sends the statements. */
+/** Lists the locked keys in the order of their ids. The cursor is the last id. */
 export async function listKeys(
   { prefix, limit, cursor = MIN_ADVISORY_ID }: KeyQuery,
   held: Pick<HeldKeys, 'find'>,
   connection: ReconnectingSession,
-  sender: Pick<ReconnectingSession, 'query'> = connection,
 ): Promise<KeyPage> {
   const keys: KeyState[] = [];
   let after = checkCursor(cursor);
   for (let queries = 0; queries < MAX_QUERIES; queries++) {
     const missing = limit - keys.length;
-    const rows = await sender.query(prefix, LIST, { after_id: after, prefix: readableKey(prefix), limit: missing });
+    const rows = await connection.query(prefix, LIST, { after_id: after, prefix: readableKey(prefix), limit: missing });
     const found = rows.filter((row) => row['id'] != null);
     for (const row of found) {
       const key = toExactKey(row['key']!, row['id']!, connection);

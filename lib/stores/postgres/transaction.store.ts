@@ -1,12 +1,11 @@
 import { FailureError, STORE_CLOSED } from '../../common/failure.js';
 import type { Runtime } from '../../common/runtime.js';
 import { HeldKeys, notifyLost, type HeldKey } from '../support/held-keys.js';
-import type { AcquireResult, KeyPage, KeyQuery, LockState, LockStore, StoreContext } from '../lock-store.js';
+import type { AcquireResult, LockState, LockStore, StoreContext } from '../lock-store.js';
 import { BasePostgresStore } from './base.store.js';
-import { forceRelease } from './force-release.js';
 import { KeyedMutex } from '../support/keyed-mutex.js';
 import { idleLimitMs, type PostgresSettings } from './postgres.options.js';
-import { listKeys, readLock, refusedByOwnLock, toAcquireResult, toLockState } from './query-results.js';
+import { readLock, refusedByOwnLock, toAcquireResult, toLockState } from './query-results.js';
 import type { ClientFactory, Row } from './session/pg-client.js';
 import { whenReadyForLocks } from './session/primary-checks.js';
 import { CLOSE_LIMIT_MS, ReconnectingSession } from './session/reconnecting-session.js';
@@ -16,6 +15,10 @@ import { TransactionPool, type LockTransaction } from './session/transaction-poo
 import { readableKey, type LockId } from './sql/schema.js';
 import { KEEP, WRITE_TOKEN } from './sql/lock-statements.js';
 
+interface HeldTransaction extends HeldKey {
+  readonly transaction: LockTransaction;
+}
+
 /**
  * Locks keys behind a transaction-pooling proxy. Each lock is an open transaction on a connection of its own. One more
  * connection serves the requests that belong to no held lock.
@@ -23,21 +26,17 @@ import { KEEP, WRITE_TOKEN } from './sql/lock-statements.js';
 export class TransactionStore extends BasePostgresStore implements LockStore {
   readonly #connection: ReconnectingSession;
   readonly #pool: TransactionPool;
-  readonly #transactions = new Map<HeldKey, LockTransaction>();
-  readonly #held: HeldKeys;
+  readonly #held: HeldKeys<HeldTransaction>;
   readonly #attempts = new KeyedMutex<AcquireResult>(({ acquired }) => !acquired);
   /** Prefers a backend that a lock occupies already, because the pool may have no other. */
   readonly #withoutLock = new SharedQueries((statement) => {
-    const [transaction] = this.#transactions.values();
+    const transaction = this.#held.first?.transaction;
     return transaction ? transaction.run(statement, {}) : this.#connection.session.query(statement);
   });
 
   constructor(create: ClientFactory, settings: PostgresSettings, context: StoreContext, runtime: Runtime) {
     super();
-    this.#held = new HeldKeys(runtime, (held) => {
-      notifyLost(held);
-      this.#release(held, 0).catch(() => undefined); // if it fails, the connection is lost, and the lock with it
-    });
+    this.#held = new HeldKeys(runtime, (held) => this.#release(held, 0));
     this.#connection = new ReconnectingSession(create, settings, context, runtime, {
       sessionLost: () => this.#pool.closeIdle(),
     });
@@ -54,15 +53,16 @@ export class TransactionStore extends BasePostgresStore implements LockStore {
   }
 
   /** @internal */
-  protected get held(): HeldKeys {
+  protected get held(): HeldKeys<HeldTransaction> {
     return this.#held;
   }
 
   async acquire(key: string, owner: string, ttlMs: number): Promise<AcquireResult> {
     const id = this.#connection.idOf(key);
     const answerLocally = (): AcquireResult | undefined => {
+      this.#held.releaseIfExpired(id.lock);
       const held = this.#held.find(id.lock);
-      return held && !this.#held.removeIfExpired(held) ? refusedByOwnLock(held) : undefined;
+      return held && refusedByOwnLock(held);
     };
     return this.#connection.acrossReconnect(() =>
       this.#attempts.run(id.lock, WRITE_TOKEN, answerLocally, () => this.#attempt(key, id, owner, ttlMs)),
@@ -84,7 +84,7 @@ export class TransactionStore extends BasePostgresStore implements LockStore {
       const [row = {}] = await transaction.run(WRITE_TOKEN, { id: id.lock, key: readableKey(key), owner });
       if (!row['token']) await transaction.end();
       // Nothing is awaited after this check, because a loss in between would not be reported.
-      if (session.lostReason) throw session.lostReason;
+      session.throwIfLost();
       if (row['token']) this.#addHeld(transaction, key, id, owner, ttlMs);
       return row;
     } catch (error) {
@@ -94,10 +94,8 @@ export class TransactionStore extends BasePostgresStore implements LockStore {
   }
 
   #addHeld(transaction: LockTransaction, key: string, id: LockId, owner: string, ttlMs: number): void {
-    const held = this.#held.add({ key, id, owner }, ttlMs);
-    this.#transactions.set(held, transaction);
+    const held = this.#held.add({ key, id, owner, transaction }, ttlMs);
     transaction.onLost = () => {
-      this.#transactions.delete(held);
       if (this.#held.find(id.lock) !== held) return;
       this.#held.remove(held);
       notifyLost(held);
@@ -105,32 +103,27 @@ export class TransactionStore extends BasePostgresStore implements LockStore {
   }
 
   async renew(key: string, owner: string, ttlMs: number): Promise<boolean> {
-    const { lock } = this.#connection.idOf(key);
-    const held = this.#held.findOwned(lock, owner);
-    const transaction = held && this.#transactions.get(held);
-    if (!transaction) return false;
+    const held = this.findOwned(key, owner);
+    if (!held) return false;
+    const { transaction } = held;
     await transaction.raiseIdleLimit(idleLimitMs(this.#connection.settings, ttlMs));
     await this.#connection.runFor(key, () => transaction.session.heartbeat.ping());
-    if (this.#held.findOwned(lock, owner) !== held) return false;
+    if (this.findOwned(key, owner) !== held) return false;
     this.#held.renew(held, ttlMs);
     return true;
   }
 
   async release(key: string, owner: string, keepForMs = 0): Promise<boolean> {
     const held = this.findOwned(key, owner);
-    const transaction = held && this.#transactions.get(held);
-    if (!transaction) return false;
-    await this.#connection.runRelease(key, transaction.session, () => this.#release(held, keepForMs));
+    if (!held) return false;
+    await this.#connection.runRelease(key, held.transaction.session, () => this.#release(held, keepForMs));
     return true;
   }
 
   /** Ends the transaction of a lock. The next attempt at the key waits until it has ended. */
-  async #release(held: HeldKey, keepForMs: number): Promise<void> {
-    const { key, id, owner } = held;
-    const transaction = this.#transactions.get(held);
+  async #release(held: HeldTransaction, keepForMs: number): Promise<void> {
+    const { key, id, owner, transaction } = held;
     this.#held.remove(held);
-    this.#transactions.delete(held);
-    if (!transaction) return;
     const released = this.#connection.runFor(key, async () => {
       try {
         if (keepForMs > 0) {
@@ -146,18 +139,17 @@ export class TransactionStore extends BasePostgresStore implements LockStore {
   }
 
   /** @internal */
-  protected findOwned(key: string, owner: string): HeldKey | undefined {
+  protected findOwned(key: string, owner: string): HeldTransaction | undefined {
     return this.#held.findOwned(this.#connection.idOf(key).lock, owner);
   }
 
   /** @internal */
-  protected query<P extends ParameterTypes>(
+  protected override query<P extends ParameterTypes>(
     key: string,
     statement: CallStatement<P>,
     values: Values<P>,
   ): Promise<readonly Row[]> {
-    const held = this.#held.find(this.#connection.idOf(key).lock);
-    const transaction = held && this.#transactions.get(held);
+    const transaction = this.#held.find(this.#connection.idOf(key).lock)?.transaction;
     return this.#connection.runFor(key, () =>
       transaction ? transaction.run(statement, values) : this.#withoutLock.query(statement, values),
     );
@@ -165,22 +157,19 @@ export class TransactionStore extends BasePostgresStore implements LockStore {
 
   async inspect(key: string): Promise<LockState> {
     const id = this.#connection.idOf(key);
-    const held = this.#held.find(id.lock);
-    if (held && this.#held.removeIfExpired(held)) await this.#attempts.whenIdle(id.lock);
+    if (this.#held.releaseIfExpired(id.lock)) await this.#attempts.whenIdle(id.lock);
     const row = await readLock(key, id, this.#connection);
     // Processes that wait through a proxy are not visible to the server.
     return toLockState({ ...row, waiters: null }, this.#held.find(id.lock)?.lease.remaining);
   }
 
-  list(keyQuery: KeyQuery): Promise<KeyPage> {
-    return listKeys(keyQuery, this.#held, this.#connection);
-  }
-
-  async forceRelease(key: string, owner?: string): Promise<boolean> {
+  override async forceRelease(key: string, owner?: string): Promise<boolean> {
     const held = this.#held.find(this.#connection.idOf(key).lock);
-    const wasLocked = await forceRelease(key, owner, this.#connection);
+    const wasLocked = await super.forceRelease(key, owner);
     // The server has ended the transaction, but a proxy may take a moment to say so.
-    if (wasLocked && held) this.#transactions.get(held)?.session.abort(new Error('its lock was released by force'));
+    if (wasLocked && held && this.#held.find(held.id.lock) === held) {
+      held.transaction.session.abort(new Error('its lock was released by force'));
+    }
     return wasLocked;
   }
 

@@ -22,14 +22,19 @@ export class HeldKeys<Held extends HeldKey = HeldKey> {
 
   constructor(
     private readonly runtime: Runtime,
-    /** Called after a key whose lease has ended was removed. It must release the lock. */
-    private readonly onExpired: (held: Held) => void,
+    /** Releases a lock whose lease has ended, after its holder was notified. */
+    private readonly release: (held: Held) => Promise<unknown>,
   ) {
     this.#timer = new DeadlineTimer(runtime, () => this.#removeExpired(), { shortestDelayMs: 1 });
   }
 
   get size(): number {
     return this.#held.size;
+  }
+
+  /** The key that has been locked for the longest time. */
+  get first(): Held | undefined {
+    return this.#held.values().next().value;
   }
 
   /** Returns the key with this lock, also if its lease has just ended. */
@@ -62,11 +67,13 @@ export class HeldKeys<Held extends HeldKey = HeldKey> {
     if (this.#held.size === 0) this.#timer.cancel();
   }
 
-  /** Removes the key if its lease has ended. Returns whether it did. */
-  removeIfExpired(held: Held): boolean {
-    if (held.lease.remaining > 0) return false;
+  /** If the lease of this lock has ended, notifies its holder and releases it. Returns whether it did. */
+  releaseIfExpired(lock: string): boolean {
+    const held = this.find(lock);
+    if (!held || held.lease.remaining > 0) return false;
     this.remove(held);
-    this.onExpired(held);
+    notifyLost(held);
+    this.release(held).catch(() => undefined); // if it fails, the session is lost, and the lock with it
     return true;
   }
 
@@ -80,10 +87,12 @@ export class HeldKeys<Held extends HeldKey = HeldKey> {
     return () => void listeners.delete(listener);
   }
 
-  removeAll(): readonly Held[] {
+  /** Removes all keys, notifies their holders, and returns them. */
+  loseAll(): readonly Held[] {
     const all = [...this.#held.values()];
     this.#held.clear();
     this.#timer.cancel();
+    for (const held of all) notifyLost(held);
     return all;
   }
 
@@ -94,8 +103,8 @@ export class HeldKeys<Held extends HeldKey = HeldKey> {
   #removeExpired(): void {
     const at = now(this.runtime.clock);
     let nextEnd = Number.POSITIVE_INFINITY;
-    for (const held of this.#held.values()) {
-      if (!this.removeIfExpired(held)) nextEnd = Math.min(nextEnd, held.lease.at(at));
+    for (const [lock, held] of this.#held) {
+      if (!this.releaseIfExpired(lock)) nextEnd = Math.min(nextEnd, held.lease.at(at));
     }
     this.#timer.schedule(nextEnd);
   }

@@ -3,7 +3,7 @@ import { checkNamespace } from '../../common/lock-key.js';
 import { toNodeFailure } from '../../common/node-failure.js';
 import { quote } from '../../common/redact.js';
 import { realTime, type Runtime } from '../../common/runtime.js';
-import { HeldKeys, notifyLost, type HeldKey } from '../support/held-keys.js';
+import { HeldKeys, type HeldKey } from '../support/held-keys.js';
 import { tokenAfter, type AcquireResult, type KeyPage, type KeyQuery, type LockState } from '../lock-store.js';
 import type { LockStore, QueueEntry, StoreContext, StoreHealth, StoreObserver } from '../lock-store.js';
 import { MAX_LOG_ENTRIES, type SharedLogs } from '../support/shared-logs.js';
@@ -96,20 +96,14 @@ export class ZooKeeperStore implements LockStore {
     this.#root = `${settings.path}/fenced-locks${namespace === undefined ? '' : `-${namespace}`}`;
     this.#settings = settings;
     this.#access = settings.credentials ? 'creator' : 'everybody';
-    this.#held = new HeldKeys(runtime, (held) => {
-      notifyLost(held);
-      this.#delete(held).catch(() => undefined); // if it fails, the session is lost, and the lock with it
-    });
+    this.#held = new HeldKeys(runtime, (held) => this.#delete(held));
     const listener = {
       holdsLocks: () => this.#held.size > 0,
       onNodeChanged: (path?: string) => this.#queue.wake(path),
       onSessionLost: () => {
         this.#released.clear();
         this.#budget.onSessionLost();
-        for (const held of this.#held.removeAll()) {
-          this.#budget.free(held.reservation);
-          notifyLost(held);
-        }
+        for (const held of this.#held.loseAll()) this.#budget.free(held.reservation);
         this.#queue.wake();
       },
     };

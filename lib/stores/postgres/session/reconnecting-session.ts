@@ -177,7 +177,17 @@ export class ReconnectingSession {
     statement: CallStatement<P>,
     values: Values<P>,
   ): Promise<readonly Row[]> {
-    return this.runFor(key, async () => this.session.query(statement, values));
+    return this.onSession(key, (session) => session.query(statement, values));
+  }
+
+  /** Like `runFor`, and the result of `callback` only counts if the session still exists after it. */
+  onSession<T>(key: string, callback: (session: Session) => Promise<T>): Promise<T> {
+    return this.runFor(key, async () => {
+      const { session } = this;
+      const result = await callback(session);
+      session.throwIfLost();
+      return result;
+    });
   }
 
   toUnavailable(key: string, error: unknown): LockUnavailableError {
@@ -244,7 +254,7 @@ export class ReconnectingSession {
       await this.#warnAboutAccess(session);
       await this.#warnAboutStandbys(session);
       readOnly = await isReadOnly(session);
-      if (session.lostReason) throw session.lostReason;
+      session.throwIfLost();
     } catch (error) {
       session?.abort(error as Error);
       // At startup, the caller gets this error, and may continue in the other mode.
