@@ -1,12 +1,11 @@
 import { Backoff } from '../../common/backoff.js';
 import { pause } from '../../common/promises.js';
-import type { HeldKey } from '../support/held-keys.js';
 import type { Row } from './session/pg-client.js';
 import type { ReconnectingSession } from './session/reconnecting-session.js';
 import type { Session } from './session/session.js';
-import { batched, ifSameValues, sessionStatement } from './session/statement.js';
+import { batched, sessionStatement } from './session/statement.js';
 import { advisoryLocks, lockFences, notifyWaiters } from './sql/expressions.js';
-import type { SqlNames } from './sql/schema.js';
+import type { AdvisoryId, SqlNames } from './sql/schema.js';
 
 /*
  * Only the session that holds an advisory lock can release it. So a release by force first writes into the row of the
@@ -71,22 +70,13 @@ with ${requested}, ${holders('ShareLock')}, ${endLocks(names, 'fence.id in (sele
 select place, pg_notify('${names.forced}', id::text) as notified from ended`,
 });
 
-/** Returns when a lock was last released by force, in µs. */
-export const FIND_END = batched({
-  name: 'lock_find_end',
-  parameters: { id: 'bigint' },
-  key: 'id',
-  merge: ifSameValues,
-  text: (requested, names) => `
-with ${requested}
-select place, (extract(epoch from kept_until) * 1000000)::bigint as ended_at from requested join ${names.fences} using (id)`,
-});
-
-/** Returns those of the locks that have ended. */
+/** Returns those of the locks that have ended, and when, in µs. */
 const FIND_ENDED = sessionStatement({
   name: 'lock_find_ended',
   parameters: { ids: 'bigint[]' },
-  text: (names) => `select id from ${names.fences} where id = any($1::bigint[]) and kept_until is not null`,
+  text: (names) => `
+select id, (extract(epoch from kept_until) * 1000000)::bigint as ended_at from ${names.fences}
+where id = any($1::bigint[]) and kept_until is not null`,
 });
 
 /**
@@ -126,25 +116,23 @@ function describeUnresponsive({ pid, role, owner }: Row): string {
   );
 }
 
-/** Releases locks of this process that another process has ended by force. */
+/** Finds the locks of this process that another process has ended by force. */
 export class ForceReleaseListener {
-  readonly #unchecked = new Set<HeldKey>();
+  readonly #unchecked = new Set<AdvisoryId>();
   #isChecking = false;
 
-  constructor(private readonly release: (held: HeldKey) => void) {}
+  constructor(private readonly onEnded: (lock: AdvisoryId, endedAtUs: number) => void) {}
 
   /** Reads whether the lock has ended. Sends one statement at a time, as any client can cause many notifications. */
-  async check(session: Session, held: HeldKey): Promise<void> {
-    this.#unchecked.add(held);
+  async check(session: Session, lock: AdvisoryId): Promise<void> {
+    this.#unchecked.add(lock);
     if (this.#isChecking) return;
     this.#isChecking = true;
     try {
       while (this.#unchecked.size > 0) {
-        const locks = [...this.#unchecked];
+        const ids = [...this.#unchecked];
         this.#unchecked.clear();
-        const rows = await session.query(FIND_ENDED, { ids: locks.map(({ id }) => id.lock) });
-        const ended = new Set(rows.map((row) => row['id']));
-        for (const lock of locks) if (ended.has(lock.id.lock)) this.release(lock);
+        for (const row of await session.query(FIND_ENDED, { ids })) this.onEnded(row['id']!, Number(row['ended_at']));
       }
     } finally {
       this.#isChecking = false;

@@ -156,12 +156,12 @@ describe('A reader', () => {
       server.connection.emit('notification', { channel: sqlNames().forced, payload: lock });
       await server.settle();
     };
-    for (const reply of [LOCK_TIMEOUT, [], [{ ended_at: null }], [{ ended_at: '99' }]]) {
-      server.once('lock_find_end', reply);
+    for (const reply of [LOCK_TIMEOUT, [], [{ id: lock, ended_at: '99' }]]) {
+      server.once('lock_find_ended', reply);
       await notify();
     }
     expect(onLoss).not.toHaveBeenCalled();
-    server.once('lock_find_end', [{ ended_at: '100' }]);
+    server.once('lock_find_ended', [{ id: lock, ended_at: '100' }]);
     await notify();
     expect(onLoss.mock.calls).toEqual([['taken']]);
   });

@@ -60,7 +60,7 @@ const WITHOUT_ROWS = [
   'commit', 'rollback_to_held', 'rollback_and_unlock',
   'listen_for_releases', 'listen_for_force_releases', 'listen_for_state_changes',
   'lock_undo', 'lock_undo_shared', 'lock_stop_waiting', 'lock_announce_writer', 'lock_stop_announcing',
-  'lock_end_lock', 'lock_end_readers', 'lock_notify_holder', 'lock_find_end', 'lock_find_ended',
+  'lock_end_lock', 'lock_end_readers', 'lock_notify_holder', 'lock_find_ended',
   'lock_inspect', 'lock_is_done', 'lock_mark_done', 'lock_unmark_postgres_only',
   'become_cleaner', 'lock_delete_old_rows', 'lock_delete_forgotten_work', 'delete_expired_logs',
 ] as const;
