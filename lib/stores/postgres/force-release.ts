@@ -28,7 +28,6 @@ holder as materialized (select * from (${advisoryLocks(mode)}) as held where id 
 const END_LOCK = batched({
   name: 'lock_end_lock',
   parameters: { id: 'bigint', waiters: 'bigint', expected_owner: 'text or null' },
-  key: 'id',
   text: (requested, names) => {
     const isLocked = 'kept_until > clock_timestamp() or fence.id in (select id from holder)';
     return `
@@ -46,7 +45,6 @@ select place, ${notifyWaiters(names, 'true')} from ended`;
 const NOTIFY_HOLDER = batched({
   name: 'lock_notify_holder',
   parameters: { id: 'bigint', first_pid: 'int or null' },
-  key: 'id',
   text: (requested, names) => `
 with ${requested}, ${holders('ExclusiveLock')}
 select place, holder.pid, activity.usename as role, fence.owner,
@@ -64,7 +62,6 @@ where (first_pid is null or holder.pid = first_pid) and (fence.id is null or fen
 const END_READERS = batched({
   name: 'lock_end_readers',
   parameters: { id: 'bigint' },
-  key: 'id',
   text: (requested, names) => `
 with ${requested}, ${holders('ShareLock')}, ${endLocks(names, 'fence.id in (select id from holder)')}
 select place, pg_notify('${names.forced}', id::text) as notified from ended`,

@@ -85,11 +85,12 @@ export type CallStatement<P extends ParameterTypes = ParameterTypes> = BatchedSt
 
 export type Statement<P extends ParameterTypes = ParameterTypes> = SessionStatement<P> | CallStatement<P>;
 
+/** The parameter that identifies the lock or the log of a call. */
+type KeyParameter = { readonly id: 'bigint' } | { readonly name: 'text' };
+
 interface BatchDefinition<P extends ParameterTypes> extends Traits, Sharing<NoInfer<P>> {
   readonly name: string;
   readonly parameters: P;
-  /** The parameter that identifies the lock or the log. */
-  readonly key: keyof NoInfer<P> & string;
   /**
    * `requested` defines a table with that name for a `with` clause. It has a row for each call, with the parameters
    * and `place`, ordered by the key. Each statement locks rows in this order, so that two sessions never deadlock.
@@ -103,8 +104,9 @@ interface BatchDefinition<P extends ParameterTypes> extends Traits, Sharing<NoIn
 }
 
 /** Returns a statement whose forms for one call and for many calls come from the same text. */
-export function batched<P extends ParameterTypes>(definition: BatchDefinition<P>): CallStatement<P> {
-  const { name, parameters, key, text, textForOne, ...traits } = definition;
+export function batched<P extends ParameterTypes & KeyParameter>(definition: BatchDefinition<P>): CallStatement<P> {
+  const { name, parameters, text, textForOne, ...traits } = definition;
+  const key = 'id' in parameters ? 'id' : 'name';
   const columns = Object.entries(parameters).map(([column, type]): Column => [column, type.replace(' or null', '')]);
   return {
     ...traits,

@@ -1,6 +1,6 @@
 import { after, batched, type CallStatement } from '../session/statement.js';
 import { CLOCK_US, grant, inMs, keptMsOf } from './expressions.js';
-import { ATTEMPT_PARAMETERS } from './lock-statements.js';
+import { ATTEMPT_PARAMETERS, forEachId } from './lock-statements.js';
 import type { SqlNames } from './schema.js';
 
 /**
@@ -43,7 +43,6 @@ export const ACQUIRE_IN_STATE = batched({
   lockTable: 'takes',
   priority: 'low',
   parameters: { ...ATTEMPT_PARAMETERS, expected_state: 'text' },
-  key: 'id',
   text: (requested, names) => `
 with ${requested}, ${grantInState(names)},
 ${markAndLock(names, "expected_state = 'POSTGRES'")}`,
@@ -56,7 +55,6 @@ ${markAndLock(names, "expected_state = 'POSTGRES'")}`,
 export const PASS_ON_IN_STATE = batched({
   name: 'lock_pass_on_in_state',
   parameters: { ...ATTEMPT_PARAMETERS, expected_state: 'text' },
-  key: 'id',
   text: (requested, names) => `
 with ${requested}, ${grantInState(names)},
 release as materialized (
@@ -84,7 +82,6 @@ function migrate(name: string, isHeld: boolean): CallStatement<typeof MIGRATION_
     name,
     ...(isHeld ? {} : { lockTable: 'takes' }),
     parameters: MIGRATION_PARAMETERS,
-    key: 'id',
     text: (requested, names) => `
 with ${requested}, ${checkState(names, "state = 'DRAINING' and epoch = expected_epoch")}, ${ATTEMPT},
 granted as (
@@ -112,7 +109,6 @@ export const COPY_MIN_HOLD = batched({
   name: 'lock_copy_min_hold',
   priority: 'low',
   parameters: { ...ATTEMPT_PARAMETERS, token: 'bigint', ms: 'float8' },
-  key: 'id',
   text: (requested, names) => `
 with ${requested},
 kept as (
@@ -133,7 +129,6 @@ select place from requested`,
 export const MARK_POSTGRES_ONLY = batched({
   name: 'lock_mark_postgres_only',
   parameters: { id: 'bigint', is_marked: 'boolean' },
-  key: 'id',
   text: (requested, names) => `
 with ${requested}, ${checkState(names, "state = 'POSTGRES'")}
 select place, case when is_marked then true else pg_try_advisory_lock_shared(${names.postgresOnly}) end as marked
@@ -141,20 +136,16 @@ from permission where permitted`,
 });
 
 /** Removes the mark of one lock. The id only keeps the call behind the release of that lock. */
-export const UNMARK_POSTGRES_ONLY = batched({
-  name: 'lock_unmark_postgres_only',
-  parameters: { id: 'bigint' },
-  key: 'id',
-  text: (requested, names) => `
-with ${requested} select place, pg_advisory_unlock_shared(${names.postgresOnly}) from requested`,
-});
+export const UNMARK_POSTGRES_ONLY = forEachId(
+  'lock_unmark_postgres_only',
+  (names) => `pg_advisory_unlock_shared(${names.postgresOnly})`,
+);
 
 /** Raises the token of a key that Redis has granted. It returns a row only in the expected epoch of the state REDIS. */
 export const RECORD_FUTURE_TOKEN = batched({
   name: 'lock_record_future_token',
   priority: 'low',
   parameters: { id: 'bigint', key: 'text', token: 'bigint', expected_epoch: 'bigint' },
-  key: 'id',
   text: (requested, names) => `
 with ${requested}, ${checkState(names, "state = 'REDIS' and epoch = expected_epoch")},
 recorded as (

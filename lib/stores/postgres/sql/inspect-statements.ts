@@ -11,7 +11,6 @@ function inspect(
     name,
     priority: 'low',
     parameters: { id: 'bigint', waiters: 'bigint' },
-    key: 'id',
     merge: ifSameValues,
     text: (requested, names) => `
 with ${requested},

@@ -39,7 +39,6 @@ export const ADD = batched({
   name: 'lock_add_to_log',
   priority: 'background',
   parameters: { name: 'text', added: 'text[]', ms: 'float8', removed: 'text[]' },
-  key: 'name',
   merge: (first, { name, added, ms, removed }) => {
     if (name.startsWith(ARCHIVE_PREFIX))
       return { name, added: latestOf([...first.added, ...added]), ms: Math.max(first.ms, ms), removed };
@@ -60,7 +59,6 @@ export const REMOVE = batched({
   name: 'lock_remove_from_log',
   priority: 'background',
   parameters: { name: 'text', removed: 'text[]' },
-  key: 'name',
   merge: (first, second) => {
     const removed = [...first.removed, ...second.removed];
     return removed.length > MAX_MERGED_REMOVALS ? undefined : { name: first.name, removed };
@@ -114,7 +112,6 @@ export const READ_SHARED = batched({
   name: 'lock_read_log',
   priority: 'low',
   parameters: { name: 'text' },
-  key: 'name',
   merge: ifSameValues,
   text: (requested, names) => `
 with ${requested} ${pageOf(
@@ -131,7 +128,6 @@ export const READ_ARCHIVE = batched({
   name: 'lock_read_archive',
   priority: 'low',
   parameters: { name: 'text', since: 'bigint', most: 'int' },
-  key: 'name',
   repeatsKey: true,
   merge: ifSameValues,
   text: (requested, names) => `

@@ -22,7 +22,6 @@ const isMarked = (names: SqlNames, work: string): string => `
 export const MARK_DONE = batched({
   name: 'lock_mark_done',
   parameters: { ...MARK_PARAMETERS, owner: 'text' },
-  key: 'id',
   text: (requested, names) => `
 with ${requested},
 owned as materialized (${lockFences(names, 'fence.owner = requested.owner and kept_until is null', 'share')}),
@@ -34,7 +33,6 @@ select place from owned`,
 export const REMEMBER_DONE = batched({
   name: 'lock_remember_done',
   parameters: MARK_PARAMETERS,
-  key: 'id',
   text: (requested, names) => `with ${requested} ${writeMarks(names, 'requested')}`,
 });
 
@@ -43,7 +41,6 @@ export const IS_DONE = batched({
   name: 'lock_is_done',
   priority: 'low',
   parameters: { id: 'bigint', work: 'bytea' },
-  key: 'id',
   repeatsKey: true,
   text: (requested, names) => `
 with ${requested}
@@ -68,7 +65,6 @@ export const ACQUIRE_UNLESS_MARKED = batched({
   lockTable: 'takes',
   priority: 'low',
   parameters: { ...ATTEMPT_PARAMETERS, works: 'text[]' },
-  key: 'id',
   text: (requested, names) => `
 with ${requested},
 seen as materialized (
@@ -103,7 +99,6 @@ export const RELEASE_MARKING = batched({
   name: 'lock_release_marking',
   lockTable: 'frees',
   parameters: { id: 'bigint', owner: 'text', keep_ms: 'float8', waiters: 'bigint', works: 'text[]', times: 'text[]' },
-  key: 'id',
   text: (requested, names) => `
 with ${requested},
 owned as materialized (${lockFences(names, 'fence.owner = requested.owner and kept_until is null', 'no key update')}),

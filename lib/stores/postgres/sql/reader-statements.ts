@@ -16,7 +16,6 @@ export const ACQUIRE_SHARED = batched({
   lockTable: 'takes',
   priority: 'low',
   parameters: { id: 'bigint', key: 'text', readers: 'int' },
-  key: 'id',
   text: (requested, names) => `
 with ${requested},
 permission as materialized (select *, pg_try_advisory_xact_lock_shared(${WAITING_WRITER}) as permitted from requested),
@@ -39,7 +38,9 @@ from checked cross join generate_series(1, readers) where ${after('checked')}`,
 });
 
 /** Like `UNDO_ACQUIRE`, for one reader. */
-export const UNDO_ACQUIRE_SHARED = forEachId('lock_undo_shared', 'pg_advisory_unlock_shared(id)', { repeatsKey: true });
+export const UNDO_ACQUIRE_SHARED = forEachId('lock_undo_shared', () => 'pg_advisory_unlock_shared(id)', {
+  repeatsKey: true,
+});
 
 /**
  * Releases the lock of a reader. `is_last`: whether this session has no other reader of the key. It notifies nobody,
@@ -49,7 +50,6 @@ export const RELEASE_SHARED = batched({
   name: 'lock_release_shared',
   lockTable: 'frees',
   parameters: { id: 'bigint', waiters: 'bigint', is_last: 'boolean' },
-  key: 'id',
   repeatsKey: true,
   text: (requested) => `
 with ${requested},
@@ -63,7 +63,6 @@ export const ANNOUNCE_WRITER = batched({
   name: 'lock_announce_writer',
   priority: 'low',
   parameters: { id: 'bigint' },
-  key: 'id',
   text: (requested) => `
 with ${requested},
 shared as materialized (select id from (${advisoryLocks('ShareLock')}) as reader where id in (select id from requested))
@@ -74,7 +73,6 @@ select place, pg_try_advisory_lock(${WAITING_WRITER}) as announced from requeste
 export const STOP_ANNOUNCING = batched({
   name: 'lock_stop_announcing',
   parameters: { id: 'bigint', notifies: 'boolean' },
-  key: 'id',
   text: (requested, names) => `
 with ${requested}
 select place, pg_advisory_unlock(${WAITING_WRITER}), case when notifies then pg_notify('${names.releases}', id::text) end

@@ -4,7 +4,7 @@ import { CallQueue } from '../../../../../lib/stores/postgres/session/call-queue
 import { batched, ifSameValues, type Statement } from '../../../../../lib/stores/postgres/session/statement.js';
 
 const TIMING = { queuedAt: 0, neededUntil: Infinity };
-const definition = { parameters: { detail: 'text', id: 'bigint' }, key: 'id', text: () => '' } as const;
+const definition = { parameters: { detail: 'text', id: 'bigint' }, text: () => '' } as const;
 const [write, release] = [batched({ ...definition, name: 'write' }), batched({ ...definition, name: 'release' })];
 const read = batched({ ...definition, name: 'read', repeatsKey: true, merge: ifSameValues });
 
