@@ -188,7 +188,7 @@ export interface HandOffListener {
 
 /** Locks to renew for the same time. */
 export interface RenewalBatch {
-  readonly count: number;
+  readonly locks: readonly Pick<NodeRequest, 'key' | 'owner'>[];
   /** The key names of the locks, then those of the fences to extend. */
   readonly names: readonly string[];
   /** The owner of each lock, each followed by a line break: one long argument is much faster than many. */

@@ -109,5 +109,5 @@ function toRenewalBatch(locks: readonly RenewalRequest[], ttlMs: number, root: s
     if ((renewals + 1) % renewalsPerFence === 0) fences.push(fenceName(key, root));
     owners += `${owner}\n`;
   }
-  return { count: locks.length, names: fences.length > 0 ? names.concat(fences) : names, owners, ttlMs };
+  return { locks, names: fences.length > 0 ? names.concat(fences) : names, owners, ttlMs };
 }

@@ -1,7 +1,6 @@
 import type { Clock } from '../../../common/runtime.js';
 import { YoungMap } from '../../../common/young-map.js';
 import { TICKET_INFIX } from '../../support/owner.js';
-import { keyOf } from '../node/key-names.js';
 import type { NodeReply, NodeRequest, RenewalBatch } from '../node/lock-node.js';
 
 /** A key that this instance may rely on. Times are on the monotonic clock. */
@@ -32,10 +31,7 @@ export class Grants {
   /** By owner. Each attempt has its own, so the lists are short, and a lock costs no combined name. */
   readonly #grants = new YoungMap<string, Grant[]>();
 
-  constructor(
-    private readonly root: string,
-    private readonly clock: Pick<Clock, 'monotonic'>,
-  ) {}
+  constructor(private readonly clock: Pick<Clock, 'monotonic'>) {}
 
   /** Returns the grants that have not expired, and forgets the others. */
   findValid(): Grant[] {
@@ -77,10 +73,10 @@ export class Grants {
   }
 
   /** A lock that the batch has not renewed gets a request of its own. */
-  batchRenewed({ count, names, owners, ttlMs }: RenewalBatch, refused: readonly number[], sentAt: number): void {
+  batchRenewed({ locks, ttlMs }: RenewalBatch, refused: readonly number[], sentAt: number): void {
     const skipped = new Set(refused);
-    for (const [index, owner] of owners.split('\n', count).entries()) {
-      const grant = this.#find(owner, keyOf(this.root, names[index]!));
+    for (const [index, { owner, key }] of locks.entries()) {
+      const grant = this.#find(owner, key);
       if (grant && !skipped.has(index)) this.#renewed(grant, ttlMs, sentAt);
     }
   }

@@ -98,7 +98,7 @@ export class RollCall {
     private readonly settings: RollCallSettings,
     private readonly listener: RollCallListener,
   ) {
-    this.grants = new Grants(settings.root, settings.clock);
+    this.grants = new Grants(settings.clock);
   }
 
   /** The keys that a comparison needs for the check-in. */

@@ -104,7 +104,8 @@ describe('The times that the lock scripts set', () => {
   it('do not shorten a fence when many locks are renewed', async () => {
     const { node, send } = await connect();
     await send('acquire', 'p/1');
-    const renewals = { count: 1, names: [LOCK, `${LOCK}:fence`], owners: 'p/1\n', ttlMs: 1000 };
+    const locks = [{ key: 'a', owner: 'p/1' }];
+    const renewals = { locks, names: [LOCK, `${LOCK}:fence`], owners: 'p/1\n', ttlMs: 1000 };
     await new Promise((resolve, reject) => node.renewMany!(renewals, SLOW, { onRenewed: resolve, onFailure: reject }));
     await expectWholeTtl(`${LOCK}:fence`);
   });

@@ -101,7 +101,7 @@ describe('The lock scripts on a real server', () => {
     for (const key of ['a', 'b']) await client.pexpire(`lock:{${key}}:fence`, SHORT_MS);
     const names = ['a', 'b', 'c', 'd', 'e'].map((key) => `lock:{${key}}`);
     const renewals = {
-      count: names.length,
+      locks: ['a', 'b', 'c', 'd', 'e'].map((key) => ({ key, owner: key === 'b' ? 'y' : 'x' })),
       names: [...names, 'lock:{b}:fence'],
       owners: 'x\ny\nx\nx\nx\n',
       ttlMs: TTL_MS,

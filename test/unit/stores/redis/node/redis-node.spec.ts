@@ -80,7 +80,8 @@ function setUp(clientMembers: object = {}, parts: object = {}) {
       node.uncork();
     },
     renewTwo(): void {
-      const renewals = { count: 2, names: ['lock:{a}', 'lock:{b}'], owners: 'me\nme\n', ttlMs: 30_000 };
+      const locks = ['a', 'b'].map((key) => ({ key, owner: 'me' }));
+      const renewals = { locks, names: ['lock:{a}', 'lock:{b}'], owners: 'me\nme\n', ttlMs: 30_000 };
       node.renewMany!(renewals, TIMEOUT_MS, handlerFor('renewal'));
     },
   };

@@ -203,7 +203,7 @@ describe('BatchRenewal', () => {
     send([new TestLock('x', 0), new TestLock('y', RENEWALS_PER_MINUTE - 1), new TestLock('z', RENEWALS_PER_MINUTE)]);
     expect(nodes[1].batches).toEqual([
       {
-        count: 3,
+        locks: ['x', 'y', 'z'].map((key) => expect.objectContaining({ key, owner: `owner of ${key}` })),
         names: ['lock:{x}', 'lock:{y}', 'lock:{z}', 'lock:{y}:fence'],
         owners: 'owner of x\nowner of y\nowner of z\n',
         ttlMs: TTL_MS,

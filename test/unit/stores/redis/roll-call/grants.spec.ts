@@ -1,10 +1,9 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { YoungMap } from '../../../../../lib/common/young-map.js';
-import { lockName } from '../../../../../lib/stores/redis/node/key-names.js';
 import type { NodeReply, NodeRequest } from '../../../../../lib/stores/redis/node/lock-node.js';
 import { Grants } from '../../../../../lib/stores/redis/roll-call/grants.js';
 import { TICKET_INFIX } from '../../../../../lib/stores/support/owner.js';
-import { MARKS, NO, request, ROOT, settableClock, YES } from './requests.js';
+import { MARKS, NO, request, settableClock, YES } from './requests.js';
 
 const HELD = { key: 'a', owner: 'me', token: 7, endsAt: 10_000, state: 'held' };
 const MIN_HOLD = request('release', { ttlMs: 60_000 });
@@ -12,7 +11,7 @@ const MIN_HOLD = request('release', { ttlMs: 60_000 });
 /** Begins at 1 s, with a lock from the time 0. */
 function start(verb: NodeRequest['verb'] = 'acquire') {
   const clock = settableClock();
-  const grants = new Grants(ROOT, clock);
+  const grants = new Grants(clock);
   /** Without a reply, the request is still on its way. */
   function send(sent: NodeRequest, reply?: NodeReply): void {
     grants.requestSent(sent);
@@ -83,8 +82,8 @@ describe('The grants of an instance', () => {
   it('are extended by a batch, unless Redis has refused them', () => {
     const { grants, send } = start();
     send(request('acquire', { key: 'b', owner: 'other' }), YES);
-    const names = ['a', 'b', 'c'].map((key) => lockName(key, ROOT));
-    grants.batchRenewed({ count: 3, names, owners: 'me\nother\nreleased\n', ttlMs: 10_000 }, [1], 5000);
+    const locks = Object.entries({ a: 'me', b: 'other', c: 'released' }).map(([key, owner]) => ({ key, owner }));
+    grants.batchRenewed({ locks, names: [], owners: '', ttlMs: 10_000 }, [1], 5000);
     const ends = Object.fromEntries(grants.findValid().map(({ key, endsAt }) => [key, endsAt]));
     expect(ends).toEqual({ a: 15_000, b: 11_000 });
   });
