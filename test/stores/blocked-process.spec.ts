@@ -5,15 +5,12 @@ import { createServer, type AddressInfo, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Runtime } from '../../lib/common/runtime.js';
-import { connectEtcd } from '../../lib/stores/etcd/connect-etcd.js';
-import { connectKubernetes } from '../../lib/stores/kubernetes/connect-kubernetes.js';
 import type { LockStore } from '../../lib/stores/lock-store.js';
-import { connectPostgres } from '../../lib/stores/postgres/connect-postgres.js';
 import { connectRedis } from '../../lib/stores/redis/connect-redis.js';
 import type { RedisClient } from '../../lib/stores/redis/redis-client.js';
-import { connectZooKeeper } from '../../lib/stores/zookeeper/connect-zookeeper.js';
 import { ManualRuntime } from '../../lib/testing/manual-runtime.js';
 import { fakeIoredis } from '../support/clients/fake-ioredis.js';
+import { connectEtcd, connectKubernetes, connectPostgres, connectZooKeeper } from '../support/locks/connect-stores.js';
 import { onTestFinished } from '../support/on-test-finished.js';
 
 const CONTEXT = { ttlMs: 30_000, log: () => undefined };

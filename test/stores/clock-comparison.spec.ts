@@ -1,8 +1,8 @@
 import { afterEach, expect, it } from '@jest/globals';
 import { systemRuntime, type Runtime } from '../../lib/common/runtime.js';
 import type { LockStore } from '../../lib/stores/lock-store.js';
-import { connectPostgres } from '../../lib/stores/postgres/connect-postgres.js';
 import { connectRedis } from '../../lib/stores/redis/connect-redis.js';
+import { connectPostgres } from '../support/locks/connect-stores.js';
 import { PHRASES } from '../support/phrases.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { RedisServer } from '../support/servers/redis-server.js';

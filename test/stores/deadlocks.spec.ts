@@ -2,7 +2,7 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { randomUUID } from 'node:crypto';
 import type { LockBusyError } from '../../lib/common/errors.js';
 import { LockManager } from '../../lib/manager/lock-manager.js';
-import { connectPostgres } from '../../lib/stores/postgres/connect-postgres.js';
+import { connectPostgres } from '../support/locks/connect-stores.js';
 import { onTestFinished } from '../support/on-test-finished.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { RedisServer } from '../support/servers/redis-server.js';

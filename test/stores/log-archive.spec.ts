@@ -1,11 +1,11 @@
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { Redis } from 'ioredis';
 import type { LockStore } from '../../lib/stores/lock-store.js';
-import { connectPostgres } from '../../lib/stores/postgres/connect-postgres.js';
 import { LogTable } from '../../lib/stores/postgres/log-table.js';
 import { connectRedis } from '../../lib/stores/redis/connect-redis.js';
 import { PAGE_BYTES } from '../../lib/stores/support/shared-logs.js';
 import { eventually } from '../support/eventually.js';
+import { connectPostgres } from '../support/locks/connect-stores.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { randomUUID } from 'node:crypto';
-import { connectPostgres } from '../../lib/stores/postgres/connect-postgres.js';
+import { connectPostgres } from '../support/locks/connect-stores.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { openStore } from './fixtures/open-store.js';

@@ -1,17 +1,20 @@
 import { startDeadline, type Deadline } from '../../common/deadline.js';
-import { isPermanent, LockOptionsError, LockUnavailableError } from '../../common/errors.js';
+import { describeFailures, isPermanent, LockOptionsError, LockUnavailableError } from '../../common/errors.js';
 import { toNodeFailure } from '../../common/node-failure.js';
 import { realTime, type Runtime } from '../../common/runtime.js';
 import type { AcquireResult, KeyPage, KeyQuery, LockState } from '../lock-store.js';
-import type { LockStore, QueueEntry, StoreHealth, StoreObserver } from '../lock-store.js';
+import type { LockStore, QueueEntry, StoreContext, StoreHealth, StoreObserver } from '../lock-store.js';
 import { MAX_LOG_ENTRIES, type SharedLogs } from '../support/shared-logs.js';
 import { Conflicts } from '../support/conflicts.js';
+import { describeConflict, PROTOCOL_VERSION } from '../support/protocol-version.js';
 import { TokenProposer } from '../support/token-proposer.js';
 import { UndoQueue } from '../support/undo-queue.js';
-import { isLeaseMissing, type EtcdClient, type Outcome } from './etcd-client.js';
+import { EtcdClient, isLeaseMissing, type Outcome } from './etcd-client.js';
+import type { EtcdSettings } from './etcd.options.js';
 import { FenceKeeper, toDigits } from './fence-keeper.js';
-import type { KeyNames } from './key-names.js';
-import type { LeaseMoment, Leases } from './leases.js';
+import type { Grpc } from './grpc.js';
+import { keyNames, type KeyNames } from './key-names.js';
+import { Leases, type LeaseMoment } from './leases.js';
 import { branch, hasValue, isAbove, isAbsent, isEmpty, isUnchanged, put, range, remove } from './requests.js';
 import type { Condition, KeyValue, Operation } from './requests.js';
 import { readFirst, TURN_MS, WaitQueue } from './wait-queue.js';
@@ -64,19 +67,47 @@ export class EtcdStore implements LockStore {
   readonly #undos: UndoQueue;
   readonly #fences: FenceKeeper;
   readonly #tokens: TokenProposer;
+  private readonly names: KeyNames;
+  private readonly leases: Leases;
 
   constructor(
-    client: EtcdClient,
-    private readonly names: KeyNames,
-    private readonly leases: Leases,
+    grpc: Grpc,
+    settings: EtcdSettings,
+    { namespace, log }: StoreContext,
     private readonly runtime: Runtime,
   ) {
-    this.#client = client;
+    const names = (this.names = keyNames(namespace));
+    // Servers respond in real time, also if a test has fake timers.
+    const client = (this.#client = new EtcdClient(grpc, settings, names.root, realTime(runtime), log));
+    const leases = (this.leases = new Leases(client, realTime(runtime)));
     this.#undos = new UndoQueue(realTime(runtime));
     this.#queue = new WaitQueue({ client, names, leases, runtime });
     this.#fences = new FenceKeeper(client, names, leases, runtime);
     this.#fences.start();
     this.#tokens = new TokenProposer(runtime, () => void this.#fences.check());
+  }
+
+  /** If no server responds, the store works as soon as one does. Throws a `LockOptionsError` if that can never work. */
+  async open(): Promise<void> {
+    try {
+      await this.#checkProtocol();
+      await this.#fences.check();
+    } catch (error) {
+      if (!(error instanceof LockUnavailableError)) throw error;
+      if (isPermanent(error)) throw new LockOptionsError('store', 'etcd', describeFailures(error.causes));
+    }
+  }
+
+  /** Checks that all instances understand each other, and with that also the connection and the login. */
+  async #checkProtocol(): Promise<void> {
+    const { root } = this.names;
+    const name = `${root}protocol`;
+    const highest = Number((await this.#client.read('', name))?.value ?? 0);
+    const conflict = highest > 0 ? describeConflict(highest, `all keys that begin with ${root}`) : undefined;
+    if (conflict !== undefined) throw new LockOptionsError('store', 'etcd', `${conflict}.`);
+    // Without the permission to write, the command line can still list locks.
+    if (highest < PROTOCOL_VERSION)
+      await this.#client.run('', [], [put(name, `${PROTOCOL_VERSION}`, 0)]).catch(() => undefined);
   }
 
   async acquire(key: string, owner: string, ttlMs: number, entry?: QueueEntry): Promise<AcquireResult> {

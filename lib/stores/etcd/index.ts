@@ -1,7 +1,9 @@
 import '../../common/runtime-check.js';
-import type { StoreSource } from '../lock-store.js';
-import { connectEtcd } from './connect-etcd.js';
+import { systemRuntime } from '../../common/runtime.js';
+import { openOrClose, type StoreSource } from '../lock-store.js';
 import { toEtcdSettings, type EtcdOptions } from './etcd.options.js';
+import { EtcdStore } from './etcd.store.js';
+import { loadGrpc } from './grpc.js';
 
 export type { TlsOptions } from '../support/option-checks.js';
 export type { EtcdOptions } from './etcd.options.js';
@@ -12,5 +14,10 @@ export type { EtcdOptions } from './etcd.options.js';
  */
 export function etcd(options: string | readonly string[] | EtcdOptions): StoreSource {
   toEtcdSettings(options);
-  return { open: (context, runtime) => connectEtcd(options, context, runtime) };
+  return {
+    open: async (context, runtime = systemRuntime) => {
+      const settings = toEtcdSettings(options);
+      return openOrClose(new EtcdStore(await loadGrpc(settings), settings, context, runtime));
+    },
+  };
 }

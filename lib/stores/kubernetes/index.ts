@@ -1,7 +1,8 @@
 import '../../common/runtime-check.js';
-import type { StoreSource } from '../lock-store.js';
-import { connectKubernetes } from './connect-kubernetes.js';
+import { systemRuntime } from '../../common/runtime.js';
+import { openOrClose, type StoreSource } from '../lock-store.js';
 import { toKubernetesSettings, type KubernetesOptions } from './kubernetes.options.js';
+import { KubernetesStore } from './kubernetes.store.js';
 
 export type { KubernetesOptions } from './kubernetes.options.js';
 
@@ -12,5 +13,8 @@ export type { KubernetesOptions } from './kubernetes.options.js';
  */
 export function kubernetes(options?: KubernetesOptions): StoreSource {
   toKubernetesSettings(options);
-  return { open: (context, runtime) => connectKubernetes(options, context, runtime) };
+  return {
+    open: async (context, runtime = systemRuntime) =>
+      openOrClose(new KubernetesStore(toKubernetesSettings(options), context, runtime)),
+  };
 }

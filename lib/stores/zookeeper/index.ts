@@ -1,7 +1,8 @@
 import '../../common/runtime-check.js';
-import type { StoreSource } from '../lock-store.js';
-import { connectZooKeeper } from './connect-zookeeper.js';
+import { systemRuntime } from '../../common/runtime.js';
+import { openOrClose, type StoreSource } from '../lock-store.js';
 import { toZooKeeperSettings, type ZooKeeperOptions } from './zookeeper.options.js';
+import { ZooKeeperStore } from './zookeeper.store.js';
 
 export type { TlsOptions } from '../support/option-checks.js';
 export type { ZooKeeperOptions } from './zookeeper.options.js';
@@ -12,5 +13,8 @@ export type { ZooKeeperOptions } from './zookeeper.options.js';
  */
 export function zookeeper(options: string | readonly string[] | ZooKeeperOptions): StoreSource {
   toZooKeeperSettings(options);
-  return { open: (context, runtime) => connectZooKeeper(options, context, runtime) };
+  return {
+    open: async (context, runtime = systemRuntime) =>
+      openOrClose(new ZooKeeperStore(toZooKeeperSettings(options), context, runtime)),
+  };
 }

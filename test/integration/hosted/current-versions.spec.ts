@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { join } from 'node:path';
-import { connectPostgres } from '../../../lib/stores/postgres/connect-postgres.js';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
+import { connectPostgres } from '../../support/locks/connect-stores.js';
 import { installFromCondaForge } from '../../../scripts/conda-forge.mjs';
 import { checkContract } from '../../support/locks/contract-at-once.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';

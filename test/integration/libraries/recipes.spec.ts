@@ -13,8 +13,8 @@ import {
   MemoryStore,
   StaleTokenError,
 } from 'nestjs-fenced-lock';
-import { connectPostgres } from '../../../lib/stores/postgres/connect-postgres.js';
 import { withLocks } from 'nestjs-fenced-lock/testing';
+import { connectPostgres } from '../../support/locks/connect-stores.js';
 import { PostgresFixture } from '../../stores/fencing/postgres-fixture.js';
 import { codeBlocks } from '../docs/markdown.js';
 import { applyChanges, diffWith } from '../docs/page-diffs.js';

@@ -2,12 +2,12 @@ import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jes
 import pg from 'pg';
 import { LockOptionsError } from '../../../lib/common/errors.js';
 import { systemRuntime } from '../../../lib/common/runtime.js';
-import { connectPostgres } from '../../../lib/stores/postgres/connect-postgres.js';
 import { TransactionStore } from '../../../lib/stores/postgres/transaction.store.js';
 import { toPostgresSettings } from '../../../lib/stores/postgres/postgres.options.js';
 import type { PgClient } from '../../../lib/stores/postgres/session/pg-client.js';
 import { defineStoreContract } from '../../../lib/testing/index.js';
 import { eventually } from '../../support/eventually.js';
+import { connectPostgres } from '../../support/locks/connect-stores.js';
 import { PgBouncer, type PgBouncerOptions } from '../../support/servers/pgbouncer-server.js';
 import { PostgresLab } from '../../stores/postgres/postgres-lab.js';
 

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
-import { connectEtcd } from '../../../lib/stores/etcd/connect-etcd.js';
 import { defineStoreContract } from '../../../lib/testing/index.js';
+import { connectEtcd } from '../../support/locks/connect-stores.js';
 import { startEtcd, stopEtcd, type EtcdServer } from '../../support/servers/etcd-server.js';
 import { allIfThorough } from '../../support/thorough.mjs';
 import { expectWholeAppends } from '../whole-appends.js';

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { connectEtcd } from '../../../lib/stores/etcd/connect-etcd.js';
 import { toMs } from '../../../lib/common/duration.js';
 import { toEtcdSettings } from '../../../lib/stores/etcd/etcd.options.js';
+import { connectEtcd } from '../../support/locks/connect-stores.js';
 import { startEtcd, stopEtcd } from '../../support/servers/etcd-server.js';
 import { cleanup } from '../../integration/docs/cleanup.js';
 import { propertiesOf } from '../../integration/docs/compiler.js';

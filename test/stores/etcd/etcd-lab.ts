@@ -1,7 +1,7 @@
 import { systemRuntime, type Runtime } from '../../../lib/common/runtime.js';
 import type { EtcdOptions } from '../../../lib/stores/etcd/index.js';
-import { connectEtcd } from '../../../lib/stores/etcd/connect-etcd.js';
 import type { EtcdStore } from '../../../lib/stores/etcd/etcd.store.js';
+import { connectEtcd } from '../../support/locks/connect-stores.js';
 import { startEtcd, type EtcdServer } from '../../support/servers/etcd-server.js';
 import { ServerLab } from '../../support/servers/server-lab.js';
 

@@ -3,12 +3,12 @@ import type { LockUnavailableError } from '../../../lib/common/errors.js';
 import { systemRuntime } from '../../../lib/common/runtime.js';
 import { FenceCleanup } from '../../../lib/stores/postgres/fence-cleanup.js';
 import { schemaSql } from '../../../lib/stores/postgres/index.js';
-import { connectPostgres } from '../../../lib/stores/postgres/connect-postgres.js';
 import type { TransactionStore } from '../../../lib/stores/postgres/transaction.store.js';
 import { clientFactory } from '../../../lib/stores/postgres/session/pg-client.js';
 import { CREATE_TABLES_LOCK } from '../../../lib/stores/postgres/sql/schema.js';
 import { Session } from '../../../lib/stores/postgres/session/session.js';
 import { eventually } from '../../support/eventually.js';
+import { connectPostgres } from '../../support/locks/connect-stores.js';
 import { PostgresLab } from './postgres-lab.js';
 
 const TTL_MS = 60_000;

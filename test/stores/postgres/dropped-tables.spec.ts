@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { schemaSql } from '../../../lib/stores/postgres/index.js';
-import { connectPostgres } from '../../../lib/stores/postgres/connect-postgres.js';
 import { eventually } from '../../support/eventually.js';
+import { connectPostgres } from '../../support/locks/connect-stores.js';
 import { grant, TTL_MS } from '../fixtures/store-checks.js';
 import { PostgresLab } from './postgres-lab.js';
 

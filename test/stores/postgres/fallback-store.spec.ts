@@ -1,11 +1,11 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import pg from 'pg';
 import type { FailoverRecord, InstanceReport } from '../../../lib/stores/fallback-store.js';
-import { connectPostgres } from '../../../lib/stores/postgres/connect-postgres.js';
 import type { PostgresStore } from '../../../lib/stores/postgres/postgres.store.js';
 import { advisoryId } from '../../../lib/stores/postgres/sql/schema.js';
 import { IS_ADVISORY } from '../../support/clients/advisory-locks.js';
 import { eventually } from '../../support/eventually.js';
+import { connectPostgres } from '../../support/locks/connect-stores.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';
 
 const TTL_MS = 60_000;

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { schemaSql } from '../../../lib/stores/postgres/index.js';
-import { connectPostgres } from '../../../lib/stores/postgres/connect-postgres.js';
 import { eventually } from '../../support/eventually.js';
+import { connectPostgres } from '../../support/locks/connect-stores.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 import { sql } from '../../support/servers/postgres-pair.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';

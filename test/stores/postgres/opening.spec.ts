@@ -2,9 +2,9 @@ import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/glob
 import { LockOptionsError, LockUnavailableError } from '../../../lib/common/errors.js';
 import { PROTOCOL_VERSION } from '../../../lib/stores/support/protocol-version.js';
 import { postgres, schemaSql } from '../../../lib/stores/postgres/index.js';
-import { connectPostgres } from '../../../lib/stores/postgres/connect-postgres.js';
 import { checkServer } from '../../../lib/stores/postgres/session/session-setup.js';
 import { eventually } from '../../support/eventually.js';
+import { connectPostgres } from '../../support/locks/connect-stores.js';
 import { expectNoTimers, TimerWatch } from '../../support/processes/leaks.js';
 import { freePort } from '../../support/servers/free-port.js';
 import { PHRASES } from '../../support/phrases.js';

@@ -3,12 +3,12 @@ import { randomUUID } from 'node:crypto';
 import pg from 'pg';
 import { systemRuntime } from '../../../lib/common/runtime.js';
 import type { PostgresOptions } from '../../../lib/stores/postgres/index.js';
-import { connectPostgres } from '../../../lib/stores/postgres/connect-postgres.js';
 import { PostgresStore } from '../../../lib/stores/postgres/postgres.store.js';
 import type { PgClient } from '../../../lib/stores/postgres/session/pg-client.js';
 import { toPostgresSettings } from '../../../lib/stores/postgres/postgres.options.js';
 import { IS_ADVISORY } from '../../support/clients/advisory-locks.js';
 import { eventually } from '../../support/eventually.js';
+import { connectPostgres } from '../../support/locks/connect-stores.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';
 
 const NAME = 'nestjs-fenced-lock';

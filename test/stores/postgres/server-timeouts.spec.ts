@@ -1,9 +1,9 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import pg from 'pg';
-import { connectPostgres } from '../../../lib/stores/postgres/connect-postgres.js';
 import type { PostgresStore } from '../../../lib/stores/postgres/postgres.store.js';
 import { lockId } from '../../../lib/stores/postgres/sql/schema.js';
 import { eventually } from '../../support/eventually.js';
+import { connectPostgres } from '../../support/locks/connect-stores.js';
 import { PostgresLab } from './postgres-lab.js';
 
 const TTL_MS = 60_000;

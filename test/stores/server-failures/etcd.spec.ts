@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
-import { connectEtcd } from '../../../lib/stores/etcd/connect-etcd.js';
+import { connectEtcd } from '../../support/locks/connect-stores.js';
 import { startEtcd, stopEtcd, type EtcdServer } from '../../support/servers/etcd-server.js';
 import {
   expectLockToSurvive,

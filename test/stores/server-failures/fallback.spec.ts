@@ -1,9 +1,9 @@
 import { expect, it } from '@jest/globals';
+import { connectPostgres } from '../../support/locks/connect-stores.js';
 import { postgresUrl } from '../../../scripts/postgres-process.mjs';
 import { systemRuntime } from '../../../lib/common/runtime.js';
 import { connectFailover } from '../../../lib/stores/failover/connect-failover.js';
 import { toFailoverSettings } from '../../../lib/stores/failover/failover.options.js';
-import { connectPostgres } from '../../../lib/stores/postgres/connect-postgres.js';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
 import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { connectPostgres } from '../../support/locks/connect-stores.js';
 import { postgresUrl } from '../../../scripts/postgres-process.mjs';
-import { connectPostgres } from '../../../lib/stores/postgres/connect-postgres.js';
 import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 import { PostgresPair, sql } from '../../support/servers/postgres-pair.js';

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
-import { connectZooKeeper } from '../../../lib/stores/zookeeper/connect-zookeeper.js';
+import { connectZooKeeper } from '../../support/locks/connect-stores.js';
 import { startZooKeeper, stopZooKeeper, type ZooKeeperServer } from '../../support/servers/zookeeper-server.js';
 import {
   expectLockToSurvive,

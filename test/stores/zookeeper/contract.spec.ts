@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
-import { connectZooKeeper } from '../../../lib/stores/zookeeper/connect-zookeeper.js';
 import { defineStoreContract } from '../../../lib/testing/index.js';
+import { connectZooKeeper } from '../../support/locks/connect-stores.js';
 import { startZooKeeper, stopZooKeeper, type ZooKeeperServer } from '../../support/servers/zookeeper-server.js';
 import { allIfThorough } from '../../support/thorough.mjs';
 import { expectWholeAppends } from '../whole-appends.js';

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { connectZooKeeper } from '../../../lib/stores/zookeeper/connect-zookeeper.js';
 import { toMs } from '../../../lib/common/duration.js';
 import { toZooKeeperSettings } from '../../../lib/stores/zookeeper/zookeeper.options.js';
+import { connectZooKeeper } from '../../support/locks/connect-stores.js';
 import { startZooKeeper, stopZooKeeper } from '../../support/servers/zookeeper-server.js';
 import { cleanup } from '../../integration/docs/cleanup.js';
 import { propertiesOf } from '../../integration/docs/compiler.js';

@@ -1,10 +1,10 @@
 import { systemRuntime, type Runtime } from '../../../lib/common/runtime.js';
 import type { ZooKeeperOptions } from '../../../lib/stores/zookeeper/index.js';
-import { connectZooKeeper } from '../../../lib/stores/zookeeper/connect-zookeeper.js';
 import type { ZooKeeperStore } from '../../../lib/stores/zookeeper/zookeeper.store.js';
 import { RootNode } from '../../../lib/stores/zookeeper/root-node.js';
 import { Session } from '../../../lib/stores/zookeeper/session.js';
 import { toZooKeeperSettings } from '../../../lib/stores/zookeeper/zookeeper.options.js';
+import { connectZooKeeper } from '../../support/locks/connect-stores.js';
 import { ServerLab } from '../../support/servers/server-lab.js';
 import {
   startZooKeeper,

@@ -2,9 +2,9 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import pg from 'pg';
-import { connectPostgres } from '../../../lib/stores/postgres/connect-postgres.js';
 import type { PostgresStore } from '../../../lib/stores/postgres/postgres.store.js';
 import { lockId } from '../../../lib/stores/postgres/sql/schema.js';
+import { connectPostgres } from '../../support/locks/connect-stores.js';
 import { codeBlocks } from '../../integration/docs/markdown.js';
 import { IS_ADVISORY } from '../../support/clients/advisory-locks.js';
 import { ChildProcess } from '../../support/processes/child-process.js';

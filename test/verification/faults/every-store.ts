@@ -1,13 +1,15 @@
 import pg from 'pg';
 import { systemRuntime } from '../../../lib/common/runtime.js';
-import { connectEtcd } from '../../../lib/stores/etcd/connect-etcd.js';
 import { connectFailover } from '../../../lib/stores/failover/connect-failover.js';
 import { toFailoverSettings } from '../../../lib/stores/failover/failover.options.js';
-import { connectKubernetes } from '../../../lib/stores/kubernetes/connect-kubernetes.js';
 import type { LockStore } from '../../../lib/stores/lock-store.js';
-import { connectPostgres } from '../../../lib/stores/postgres/connect-postgres.js';
 import { connectRedis } from '../../../lib/stores/redis/connect-redis.js';
-import { connectZooKeeper } from '../../../lib/stores/zookeeper/connect-zookeeper.js';
+import {
+  connectEtcd,
+  connectKubernetes,
+  connectPostgres,
+  connectZooKeeper,
+} from '../../support/locks/connect-stores.js';
 import { setRights } from '../../support/servers/zookeeper-server.js';
 import { ZooKeeperLab } from '../../stores/zookeeper/zookeeper-lab.js';
 import { addLocksUser, sendToEtcd, setLocksRights, startEtcd } from '../../support/servers/etcd-server.js';

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { LockManager } from '../../../../lib/manager/lock-manager.js';
-import { connectEtcd } from '../../../../lib/stores/etcd/connect-etcd.js';
+import { connectEtcd } from '../../../support/locks/connect-stores.js';
 import { startEtcd, stopEtcd, type EtcdServer } from '../../../support/servers/etcd-server.js';
 import { CliRun } from '../../../integration/cli/cli-run.js';
 import { releaseAndShutDown } from '../../../support/locks/shut-down.js';

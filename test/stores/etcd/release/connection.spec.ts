@@ -5,9 +5,9 @@ import type { AddressInfo } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 import { LockOptionsError, LockUnavailableError } from '../../../../lib/common/errors.js';
 import type { EtcdOptions } from '../../../../lib/stores/etcd/index.js';
-import { connectEtcd } from '../../../../lib/stores/etcd/connect-etcd.js';
 import { hasValue } from '../../../../lib/stores/etcd/requests.js';
 import { PROTOCOL_VERSION } from '../../../../lib/stores/support/protocol-version.js';
+import { connectEtcd } from '../../../support/locks/connect-stores.js';
 import { CertificateAuthority, type Certificate } from '../../../support/servers/certificates.js';
 import { eventually } from '../../../support/eventually.js';
 import {

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
-import { connectPostgres } from '../../../../lib/stores/postgres/connect-postgres.js';
 import { defineStoreContract } from '../../../../lib/testing/index.js';
+import { connectPostgres } from '../../../support/locks/connect-stores.js';
 import { PostgresServer } from '../../../support/servers/postgres-server.js';
 
 describe('PostgresStore', () => {

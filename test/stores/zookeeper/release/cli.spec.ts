@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { LockManager } from '../../../../lib/manager/lock-manager.js';
-import { connectZooKeeper } from '../../../../lib/stores/zookeeper/connect-zookeeper.js';
+import { connectZooKeeper } from '../../../support/locks/connect-stores.js';
 import { startZooKeeper, stopZooKeeper, type ZooKeeperServer } from '../../../support/servers/zookeeper-server.js';
 import { CliRun } from '../../../integration/cli/cli-run.js';
 import { releaseAndShutDown } from '../../../support/locks/shut-down.js';

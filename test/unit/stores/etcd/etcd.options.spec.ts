@@ -1,8 +1,8 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { LockOptionsError } from '../../../../lib/common/errors.js';
 import { etcd, type EtcdOptions } from '../../../../lib/stores/etcd/index.js';
-import { connectEtcd } from '../../../../lib/stores/etcd/connect-etcd.js';
 import { toEtcdSettings } from '../../../../lib/stores/etcd/etcd.options.js';
+import { connectEtcd } from '../../../support/locks/connect-stores.js';
 import { freePort } from '../../../support/servers/free-port.js';
 
 const endpoints = 'https://etcd-1:2379';

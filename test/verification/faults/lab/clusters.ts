@@ -1,7 +1,5 @@
-import { connectEtcd } from '../../../../lib/stores/etcd/connect-etcd.js';
-import { connectKubernetes } from '../../../../lib/stores/kubernetes/connect-kubernetes.js';
 import type { LockStore } from '../../../../lib/stores/lock-store.js';
-import { connectZooKeeper } from '../../../../lib/stores/zookeeper/connect-zookeeper.js';
+import { connectEtcd, connectKubernetes, connectZooKeeper } from '../../../support/locks/connect-stores.js';
 import { findLeader as findEtcdLeader, startEtcd } from '../../../support/servers/etcd-server.js';
 import { KubernetesServer } from '../../../support/servers/kubernetes-server.js';
 import type { ServerProcess } from '../../../support/servers/server-process.js';

@@ -3,9 +3,9 @@ import { connectFailover } from '../../../../lib/stores/failover/connect-failove
 import { toFailoverSettings } from '../../../../lib/stores/failover/failover.options.js';
 import type { LockStore } from '../../../../lib/stores/lock-store.js';
 import type { PostgresOptions } from '../../../../lib/stores/postgres/index.js';
-import { connectPostgres } from '../../../../lib/stores/postgres/connect-postgres.js';
 import { connectRedis } from '../../../../lib/stores/redis/connect-redis.js';
 import type { RedisNodeEntry } from '../../../../lib/stores/redis/redis-client.js';
+import { connectPostgres } from '../../../support/locks/connect-stores.js';
 import type { FaultName, Topology } from './topologies.js';
 import type { Kind } from './workload.js';
 
