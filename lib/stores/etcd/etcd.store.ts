@@ -6,6 +6,7 @@ import type { AcquireResult, KeyPage, KeyQuery, LockState } from '../lock-store.
 import type { LockStore, QueueEntry, StoreContext, StoreHealth, StoreObserver } from '../lock-store.js';
 import { MAX_LOG_ENTRIES, type SharedLogs } from '../support/shared-logs.js';
 import { Conflicts } from '../support/conflicts.js';
+import { HOUR_MS, runHourly } from '../support/hourly.js';
 import { describeConflict, PROTOCOL_VERSION } from '../support/protocol-version.js';
 import { TokenProposer } from '../support/token-proposer.js';
 import { UndoQueue } from '../support/undo-queue.js';
@@ -66,6 +67,7 @@ export class EtcdStore implements LockStore {
   readonly #ownLocks = new Map<string, OwnLock>();
   readonly #undos: UndoQueue;
   readonly #fences: FenceKeeper;
+  readonly #stopChecks: () => void;
   readonly #tokens: TokenProposer;
   private readonly names: KeyNames;
   private readonly leases: Leases;
@@ -83,15 +85,15 @@ export class EtcdStore implements LockStore {
     this.#undos = new UndoQueue(realTime(runtime));
     this.#queue = new WaitQueue({ client, names, leases, runtime });
     this.#fences = new FenceKeeper(client, names, leases, runtime);
-    this.#fences.start();
-    this.#tokens = new TokenProposer(runtime, () => void this.#fences.check());
+    this.#stopChecks = runHourly(realTime(runtime), () => this.#fences.check(), HOUR_MS);
+    this.#tokens = new TokenProposer(runtime, () => void this.#fences.check().catch(() => undefined));
   }
 
   /** If no server responds, the store works as soon as one does. Throws a `LockOptionsError` if that can never work. */
   async open(): Promise<void> {
     try {
       await this.#checkProtocol();
-      await this.#fences.check();
+      await this.#fences.check().catch(() => undefined);
     } catch (error) {
       if (!(error instanceof LockUnavailableError)) throw error;
       if (isPermanent(error)) throw new LockOptionsError('store', 'etcd', describeFailures(error.causes));
@@ -356,7 +358,7 @@ export class EtcdStore implements LockStore {
 
   async close(): Promise<void> {
     this.#undos.close();
-    this.#fences.stop();
+    this.#stopChecks();
     for (const { cancelTimer } of this.#ownLocks.values()) cancelTimer();
     this.#queue.close();
     this.#client.close();

@@ -1,4 +1,4 @@
-import { realTime, type Runtime } from '../../common/runtime.js';
+import type { Runtime } from '../../common/runtime.js';
 import { MAX_TOKEN_LEAD_MS, msUntilToken, TOKENS_PER_MS } from '../../common/token-time.js';
 import type { EtcdClient } from './etcd-client.js';
 import type { KeyNames } from './key-names.js';
@@ -9,7 +9,6 @@ import { allBelow, hasValue, put, range, type KeyValue } from './requests.js';
 const KEEP_MS = 86_400_000;
 /** etcd refuses leases of more than about 285 years, and a lease can be a fifth longer than requested. */
 const LONGEST_MS = 200 * 365 * KEEP_MS;
-const CHECK_INTERVAL_MS = 3_600_000;
 const TOKEN_DIGITS = 16;
 const PAGE_SIZE = 1000;
 
@@ -23,8 +22,6 @@ export function toDigits(token: number): string {
  * gives a fence too short a lease. Therefore every process looks for such fences at its start, and then once an hour.
  */
 export class FenceKeeper {
-  #cancelTimer: (() => void) | undefined;
-
   constructor(
     private readonly client: EtcdClient,
     private readonly names: KeyNames,
@@ -38,24 +35,8 @@ export class FenceKeeper {
     return this.leases.lasting(Math.min(KEEP_MS + aheadMs, LONGEST_MS), key);
   }
 
-  /** Extends the fences from the future. It never rejects, because the next check comes long before a fence expires. */
-  check(): Promise<void> {
-    return this.#keepFutureFences().catch(() => undefined);
-  }
-
-  /** Checks at intervals, until `stop()`. */
-  start(): void {
-    this.#cancelTimer = realTime(this.runtime).timers.start(() => {
-      this.start();
-      void this.check();
-    }, CHECK_INTERVAL_MS);
-  }
-
-  stop(): void {
-    this.#cancelTimer?.();
-  }
-
-  async #keepFutureFences(): Promise<void> {
+  /** Extends the fences from the future. It may fail, because the next check comes long before a fence expires. */
+  async check(): Promise<void> {
     const root = this.names.fence('');
     const limit = toDigits(Math.ceil(this.runtime.clock.wall() + MAX_TOKEN_LEAD_MS) * TOKENS_PER_MS);
     // Usually this is true, and the server sends no fences.

@@ -1,11 +1,9 @@
-import type { Runtime } from '../../common/runtime.js';
 import type { Row } from './session/pg-client.js';
 import type { Session } from './session/session.js';
 import { sessionStatement } from './session/statement.js';
 import { MIN_ADVISORY_ID } from './sql/schema.js';
 import { CLOCK_US } from './sql/expressions.js';
 
-const INTERVAL_MS = 3_600_000;
 /** Tokens follow the clock, so a key whose row was deleted gets a higher one unless the clock is set back by more. */
 const RETENTION_US = 86_400_000_000;
 const BATCH = 500;
@@ -74,30 +72,20 @@ where name in (select name from ${names.logs} where expires_at <= clock_timestam
  * hourly, in small batches.
  */
 export class FenceCleanup {
-  /** The session on which this process became the cleaner. */
-  #cleaner: Session | undefined;
-  #cancelTimer: (() => void) | undefined;
+  #isCleaner = false;
 
   constructor(
-    private readonly runtime: Runtime,
+    private readonly session: Session,
     /** Behind a transaction pool, every process cleans, because the lock of the cleaner would stay on a shared backend. */
     private readonly isPooled = false,
   ) {}
 
-  start(session: Session): void {
-    this.#schedule(session, INTERVAL_MS * this.runtime.random.fraction());
-  }
-
-  stop(): void {
-    this.#cancelTimer?.();
-    this.#cancelTimer = undefined;
-  }
-
-  async run(session: Session): Promise<void> {
-    if (!this.isPooled && this.#cleaner !== session) {
+  async run(): Promise<void> {
+    const { session } = this;
+    if (!this.isPooled && !this.#isCleaner) {
       const [row] = await session.query(BECOME_CLEANER);
       if (row?.['locked'] !== 't') return;
-      this.#cleaner = session;
+      this.#isCleaner = true;
     }
     let last: string | null = MIN_ADVISORY_ID;
     while (last !== null) last = (await session.query(DELETE_OLD_ROWS, { after_id: last }))[0]?.['last'] ?? null;
@@ -105,12 +93,5 @@ export class FenceCleanup {
     while (work)
       [work] = await session.query(DELETE_FORGOTTEN_WORK, { after_id: work['id']!, after_work: work['work']! });
     await session.query(DELETE_EXPIRED_LOGS);
-  }
-
-  #schedule(session: Session, delayMs: number): void {
-    this.#cancelTimer = this.runtime.timers.start(() => {
-      this.#schedule(session, INTERVAL_MS);
-      this.run(session).catch(() => undefined); // it runs again in an hour
-    }, delayMs);
   }
 }

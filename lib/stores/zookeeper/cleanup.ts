@@ -1,9 +1,9 @@
 import { isFromFuture } from '../../common/token-time.js';
+import { HOUR_MS } from '../support/hourly.js';
 import type { LockRecord, Remembered } from './key-node.js';
 import { getChildren, getData, remove, setData } from './requests.js';
 import type { Session } from './session.js';
 
-export const CLEANUP_INTERVAL_MS = 3_600_000;
 /** How many nodes are read at the same time. */
 const BATCH = 100;
 
@@ -15,9 +15,7 @@ export async function cleanUp(session: Session, schedule: string, folders: reado
   const { data, status } = await session.request(getData(schedule));
   if (!isExpired(data, session.time)) return;
   // Fails if another process is faster.
-  await session.request(
-    setData(schedule, JSON.stringify({ until: session.time + CLEANUP_INTERVAL_MS }), status.version),
-  );
+  await session.request(setData(schedule, JSON.stringify({ until: session.time + HOUR_MS }), status.version));
   for (const folder of folders) {
     const names = await session.request(getChildren(folder));
     for (let start = 0; start < names.length; start += BATCH) {

@@ -8,7 +8,8 @@ import { tokenAfter, type AcquireResult, type KeyPage, type KeyQuery, type LockS
 import type { LockStore, QueueEntry, StoreContext, StoreHealth, StoreObserver } from '../lock-store.js';
 import { MAX_LOG_ENTRIES, type SharedLogs } from '../support/shared-logs.js';
 import { Conflicts } from '../support/conflicts.js';
-import { cleanUp, CLEANUP_INTERVAL_MS } from './cleanup.js';
+import { runHourly } from '../support/hourly.js';
+import { cleanUp } from './cleanup.js';
 import { checkEnsemble } from './health.js';
 import {
   encodeRecord,
@@ -115,7 +116,7 @@ export class ZooKeeperStore implements LockStore {
   /** Connects, in the background if no server responds. Throws a `LockOptionsError` if that can never work. */
   async open(): Promise<void> {
     await this.#session.open();
-    this.#scheduleCleanup(CLEANUP_INTERVAL_MS * this.runtime.random.fraction());
+    this.#cancelCleanup = runHourly(this.runtime, () => this.#cleanUp());
   }
 
   async acquire(key: string, owner: string, ttlMs: number, entry?: QueueEntry): Promise<AcquireResult> {
@@ -480,14 +481,11 @@ export class ZooKeeperStore implements LockStore {
     return [this.#root, folder, ...(names.length > 0 ? [names.map(toName).join(':')] : [])].join('/');
   }
 
-  #scheduleCleanup(delayMs: number): void {
-    this.#cancelCleanup = this.runtime.timers.start(() => {
-      this.#scheduleCleanup(CLEANUP_INTERVAL_MS);
-      // Some process deletes nodes after a day. A new node can have the same version.
-      this.#released.clear();
-      const folders = FOLDERS.map((folder) => this.#pathOf(folder));
-      cleanUp(this.#session, `${this.#root}/${CLEANUP}`, folders).catch(() => undefined); // it runs again in an hour
-    }, delayMs);
+  #cleanUp(): Promise<void> {
+    // Some process deletes nodes after a day. A new node can have the same version.
+    this.#released.clear();
+    const folders = FOLDERS.map((folder) => this.#pathOf(folder));
+    return cleanUp(this.#session, `${this.#root}/${CLEANUP}`, folders);
   }
 }
 

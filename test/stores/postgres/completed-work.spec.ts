@@ -1,6 +1,5 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import type { LockUnavailableError } from '../../../lib/common/errors.js';
-import { systemRuntime } from '../../../lib/common/runtime.js';
 import { FenceCleanup } from '../../../lib/stores/postgres/fence-cleanup.js';
 import { schemaSql } from '../../../lib/stores/postgres/index.js';
 import type { TransactionStore } from '../../../lib/stores/postgres/transaction.store.js';
@@ -43,7 +42,7 @@ describe('Completed work on Postgres', () => {
     const session = new Session((await clientFactory({ connectionString: lab.server.url }))(), settings);
     lab.onEnd(() => session.close(new Error('done'), 1000));
     await session.connect();
-    await new FenceCleanup(systemRuntime).run(session);
+    await new FenceCleanup(session).run();
   }
 
   it('distinguishes names that a text column can not store from their escaped form', async () => {

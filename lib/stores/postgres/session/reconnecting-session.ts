@@ -6,6 +6,7 @@ import { withTimeout } from '../../../common/promises.js';
 import { messageOf, quote } from '../../../common/redact.js';
 import { realTime, type Runtime } from '../../../common/runtime.js';
 import type { NodeHealth, StoreContext } from '../../lock-store.js';
+import { runHourly } from '../../support/hourly.js';
 import { Reachability } from '../../support/reachability.js';
 import { ServerClock } from '../../support/server-clock.js';
 import { refuseIgnoredSchema } from '../connection-address.js';
@@ -51,7 +52,6 @@ export class ReconnectingSession {
   readonly clock: ServerClock;
   readonly names: SqlNames;
   readonly #sessionSettings: SessionSettings;
-  readonly #cleanup: FenceCleanup;
   readonly #tables: TableRestorer;
   /** Each step of a lock needs the id of its key, which is a hash. */
   readonly #recentIds = new Map<string, LockId>();
@@ -67,6 +67,7 @@ export class ReconnectingSession {
   /** The last reason that was logged since the connection was lost. */
   #loggedReason: string | undefined;
   #cancelRetry: (() => void) | undefined;
+  #cancelCleanup: (() => void) | undefined;
   #hasCheckedAccess = false;
   #loggedStandbyRisk: string | undefined;
   /** Set from the loss of a session until the first attempt to replace it has ended. */
@@ -95,7 +96,6 @@ export class ReconnectingSession {
     this.#sessionSettings = { ...settings, names, clock, onError, prepare: settings.mode === 'session' };
     this.runtime = realTime(runtime);
     this.#tables = new TableRestorer(() => this.newSession(), this, this.runtime.clock, context.log);
-    this.#cleanup = new FenceCleanup(this.runtime, settings.mode === 'transaction');
     this.idleLimitMs = idleLimitMs(settings, context.ttlMs);
   }
 
@@ -276,7 +276,8 @@ export class ReconnectingSession {
     this.#loggedReason = undefined;
     this.reachability.up();
     this.listener?.sessionOpened?.(session);
-    this.#cleanup.start(session);
+    const cleanup = new FenceCleanup(session, this.settings.mode === 'transaction');
+    this.#cancelCleanup = runHourly(this.runtime, () => cleanup.run());
   }
 
   async close(): Promise<void> {
@@ -316,7 +317,7 @@ export class ReconnectingSession {
     if (!this.#isClosed) this.#reconnect = new Promise((resolve) => (this.#resolveReconnect = resolve));
     this.#session = undefined;
     this.#scheduleRetry(reason);
-    this.#cleanup.stop();
+    this.#cancelCleanup?.();
     this.listener?.sessionLost();
   }
 
