@@ -1,3 +1,4 @@
+import { BoundedMap } from '../../common/bounded-map.js';
 import { LockUnavailableError } from '../../common/errors.js';
 import type { Clock, Runtime } from '../../common/runtime.js';
 import type { FailoverRecord, PrimaryStore } from '../fallback-store.js';
@@ -117,9 +118,9 @@ const LONGEST_LEASE_MS = 300_000;
  */
 export class RedisComparison {
   /** Instances whose token was missing, and when that was first noticed. */
-  readonly #suspects = new Map<string, number>();
+  readonly #suspects = new BoundedMap<string, number>(MAX_SUSPECTS);
   /** Instances whose token was found. An instance never changes its Redis, so it is not compared again. */
-  readonly #confirmed = new Set<string>();
+  readonly #confirmed = new BoundedMap<string, true>(MAX_CONFIRMED);
   #hasWarned = false;
   /** Since when this instance has lost its Redis, and most others have not. */
   #outvotedSince: number | undefined;
@@ -141,14 +142,12 @@ export class RedisComparison {
     if (this.#confirmed.has(peer)) return;
     const state = await this.redis.inspect?.(probeKey(peer));
     if (!state || state.locked || state.fencingToken !== undefined) {
-      if (this.#confirmed.size >= MAX_CONFIRMED) this.#confirmed.clear();
-      this.#confirmed.add(peer);
+      this.#confirmed.set(peer, true);
       return void this.#suspects.delete(peer);
     }
     const now = this.clock.monotonic();
     const since = this.#suspects.get(peer);
     if (since === undefined) {
-      if (this.#suspects.size >= MAX_SUSPECTS) this.#suspects.clear();
       this.#suspects.set(peer, now);
     } else if (now - since >= leaseMs * LEASES_UNTIL_CERTAIN && !this.#hasWarned) {
       this.#hasWarned = true;

@@ -11,11 +11,11 @@ export const PROTOCOL_VERSION = 1;
  * @param highest the highest version that any instance has used in this store
  * @param reset what to delete in the store once no such instance runs any more
  */
-export function describeConflict(highest: number, reset: string, version = PROTOCOL_VERSION): string | undefined {
-  if (Math.abs(highest - version) <= 1) return undefined;
-  const other = highest > version ? 'a newer' : 'an older';
+export function describeConflict(highest: number, reset: string): string | undefined {
+  if (Math.abs(highest - PROTOCOL_VERSION) <= 1) return undefined;
+  const other = highest > PROTOCOL_VERSION ? 'a newer' : 'an older';
   return (
-    `instances with ${other} version of nestjs-fenced-lock use it (protocol ${highest}, this instance has ${version}). ` +
+    `instances with ${other} version of nestjs-fenced-lock use it (protocol ${highest}, this instance has ${PROTOCOL_VERSION}). ` +
     `Only consecutive protocols work together: deploy a version in between first, or stop all instances and delete ${reset}`
   );
 }

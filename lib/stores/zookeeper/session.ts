@@ -3,6 +3,7 @@ import { Deadline, now, type Timestamp } from '../../common/deadline.js';
 import { LockOptionsError } from '../../common/errors.js';
 import { causedBy, FailureError, STORE_CLOSED, toFailure, type Failure } from '../../common/failure.js';
 import { formatDuration } from '../../common/format-duration.js';
+import { logOnce } from '../../common/log-once.js';
 import { pause, withTimeout } from '../../common/promises.js';
 import { messageOf } from '../../common/redact.js';
 import { runInBackground, type Runtime } from '../../common/runtime.js';
@@ -66,8 +67,7 @@ export class Session {
   #failures = 0;
   /** Whether the connection broke, which was logged. */
   #hasLostServer = false;
-  /** The timeout of the servers that was logged last. */
-  #reportedTimeoutMs: number | undefined;
+  readonly #warnOnce = logOnce((message) => this.log(message));
   readonly #closing = new AbortController();
   #cancelCheck: (() => void) | undefined;
   #cancelRetry: (() => void) | undefined;
@@ -330,9 +330,8 @@ export class Session {
 
   #reportTimeout(actualMs: number): void {
     const { sessionTimeoutMs } = this.settings;
-    if (actualMs === sessionTimeoutMs || actualMs === this.#reportedTimeoutMs) return;
-    this.#reportedTimeoutMs = actualMs;
-    this.log(
+    if (actualMs === sessionTimeoutMs) return;
+    this.#warnOnce(
       `${this.name}: the servers have changed \`sessionTimeout\` from ${formatDuration(sessionTimeoutMs)} to ` +
         `${formatDuration(actualMs)}. They accept 2 to 20 times their \`tickTime\`, or what \`minSessionTimeout\` and ` +
         '`maxSessionTimeout` in their configuration say.',

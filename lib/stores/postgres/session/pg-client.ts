@@ -1,6 +1,7 @@
 import { LockOptionsError } from '../../../common/errors.js';
 import { isHostList } from '../../support/server-url.js';
 import { findTlsRequest, ignoredTls } from '../../support/tls-request.js';
+import { withTimeout } from '../../../common/promises.js';
 import { hasPassword } from '../../../common/redact.js';
 import type { Timers } from '../../../common/runtime.js';
 import { asksForChannelBinding, toUrlOfPg, type PostgresConnectionOptions } from '../connection-address.js';
@@ -148,18 +149,7 @@ export function destroyClient(client: PgClient): void {
 /** Closes a connection in an orderly way, and waits up to `limitMs` for the server. */
 export async function closeClient(client: PgClient, limitMs: number, timers: Timers): Promise<void> {
   ignoreErrors(client);
-  await new Promise<void>((resolve) => {
-    const giveUp = (): void => {
-      client.connection?.stream?.destroy();
-      resolve();
-    };
-    const cancel = timers.start(giveUp, limitMs, true);
-    const done = (): void => {
-      cancel();
-      resolve();
-    };
-    client.end().then(done, done);
-  });
+  await withTimeout(client.end(), limitMs, timers).catch(() => client.connection?.stream?.destroy());
 }
 
 /** Ignores errors until the connection has ended. Without a listener, an error would end the process. */

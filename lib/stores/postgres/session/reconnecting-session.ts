@@ -1,6 +1,7 @@
 import { RECONNECT_BACKOFF } from '../../../common/backoff.js';
 import { LockOptionsError, LockUnavailableError } from '../../../common/errors.js';
 import { FailureError, failureOf, STORE_CLOSED } from '../../../common/failure.js';
+import { logOnce } from '../../../common/log-once.js';
 import { toNodeFailure } from '../../../common/node-failure.js';
 import { withTimeout } from '../../../common/promises.js';
 import { messageOf, quote } from '../../../common/redact.js';
@@ -69,10 +70,9 @@ export class ReconnectingSession {
   #cancelRetry: (() => void) | undefined;
   #cancelCleanup: (() => void) | undefined;
   #hasCheckedAccess = false;
-  #loggedStandbyRisk: string | undefined;
+  readonly #warnOnce = logOnce((problem) => this.context.log(`${this.name} ${problem}`));
   /** Set from the loss of a session until the first attempt to replace it has ended. */
-  #reconnect: Promise<void> | undefined;
-  #resolveReconnect: (() => void) | undefined;
+  #reconnect: PromiseWithResolvers<void> | undefined;
 
   constructor(
     private readonly createClient: ClientFactory,
@@ -165,7 +165,7 @@ export class ReconnectingSession {
     } catch (error) {
       const leftMs = giveUpAt - clock.monotonic();
       if (!this.#reconnect || leftMs <= 0) throw error;
-      await withTimeout(this.#reconnect, leftMs, timers).catch(() => undefined);
+      await withTimeout(this.#reconnect.promise, leftMs, timers).catch(() => undefined);
       if (!this.isOpen) throw error;
       return callback();
     }
@@ -301,20 +301,18 @@ export class ReconnectingSession {
   /** Runs for each session, because it may be on another server. */
   async #warnAboutStandbys(session: Session): Promise<void> {
     const risk = await findStandbyRisk(session);
-    if (risk === undefined || risk === this.#loggedStandbyRisk) return;
-    this.#loggedStandbyRisk = risk;
-    this.context.log(`${this.name} ${risk}`);
+    if (risk !== undefined) this.#warnOnce(risk);
   }
 
   #endReconnect(): void {
-    this.#resolveReconnect?.();
+    this.#reconnect?.resolve();
     this.#reconnect = undefined;
   }
 
   #onLost(reason: Error, ageMs: number): void {
     this.#shortSessions = ageMs < STABLE_MS ? this.#shortSessions + 1 : 0;
     this.#failedAttempts = Math.max(0, this.#shortSessions - TOLERATED_SHORT_SESSIONS);
-    if (!this.#isClosed) this.#reconnect = new Promise((resolve) => (this.#resolveReconnect = resolve));
+    if (!this.#isClosed) this.#reconnect = Promise.withResolvers();
     this.#session = undefined;
     this.#scheduleRetry(reason);
     this.#cancelCleanup?.();
