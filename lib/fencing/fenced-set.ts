@@ -1,4 +1,3 @@
-import { createHash } from 'node:crypto';
 import { hasMethods } from '../common/has-methods.js';
 import { toMs, type Duration } from '../common/duration.js';
 import { LockOptionsError } from '../common/errors.js';
@@ -7,13 +6,11 @@ import { isClaimed, tokenOf, type FencingLock } from './fence.js';
 
 /** A client of ioredis or iovalkey, for a single Redis, a Sentinel group or a Cluster. */
 export interface ScriptingClient {
-  evalsha(sha: string, keyCount: number, ...args: string[]): Promise<unknown>;
   eval(script: string, keyCount: number, ...args: string[]): Promise<unknown>;
 }
 
 /** A client of node-redis. */
 export interface NodeRedisScriptingClient {
-  evalSha(sha: string, options: { keys: string[]; arguments: string[] }): Promise<unknown>;
   eval(script: string, options: { keys: string[]; arguments: string[] }): Promise<unknown>;
 }
 
@@ -35,7 +32,7 @@ local token = ARGV[1]
 local latest = redis.call('GET', KEYS[2])
 if tonumber(latest or 0) > tonumber(token) then return { latest } end`;
 
-const SET = script(`${CHECK}
+const SET = `${CHECK}
 local ttl = ARGV[3]
 if ttl == '' then
   redis.call('SET', KEYS[1], ARGV[2])
@@ -44,16 +41,16 @@ else
   redis.call('SET', KEYS[1], ARGV[2], 'PX', ttl)
   redis.call('SET', KEYS[2], token, 'PX', ttl + ${TOKEN_EXTRA_TTL_MS})
 end
-return { token }`);
+return { token }`;
 
-const GET = script(`${CHECK}
+const GET = `${CHECK}
 local left = redis.call('PTTL', KEYS[2])
 if left == -1 then -- no ttl
   redis.call('SET', KEYS[2], token)
 else
   redis.call('SET', KEYS[2], token, 'PX', math.max(left, ${TOKEN_EXTRA_TTL_MS}))
 end
-return { token, redis.call('GET', KEYS[1]) }`);
+return { token, redis.call('GET', KEYS[1]) }`;
 
 /**
  * Sets a Redis key, unless a later holder of the lock has already used it. You can read the key with a normal `GET`. If
@@ -98,44 +95,29 @@ export async function fencedGet(
   return reply[1] as string | null;
 }
 
-function script(text: string) {
-  return { text, sha: createHash('sha1').update(text).digest('hex') };
-}
-
 async function run(
   redis: ScriptingClient | NodeRedisScriptingClient,
-  { sha, text }: typeof SET,
+  script: string,
   key: string,
   lock: FencingLock | { readonly token: number | undefined } | undefined,
   ...args: string[]
-) {
-  const client = toScriptingClient(redis);
+): Promise<readonly unknown[]> {
+  if (!hasMethods(redis, 'eval')) {
+    throw new LockOptionsError('redis', redis, 'give a client of ioredis, iovalkey or node-redis.');
+  }
   const token = tokenOf(lock);
-  const call = [2, key, tokenKey(key), String(token), ...args] as const;
-  const reply = await client.evalsha(sha, ...call).catch((error: unknown) => {
-    if (!(error instanceof Error && error.message.startsWith('NOSCRIPT'))) throw error;
-    return client.eval(text, ...call);
-  });
+  const reply = await evaluate(redis, script, [key, tokenKey(key)], [String(token), ...args]);
   // Only the token shows that this is the reply of the script.
   const place = `the key ${quote(tokenKey(key))}`;
   if (!Array.isArray(reply) || !isClaimed(reply[0], key, token, place)) throw unexpectedReply();
-  return reply as readonly unknown[];
+  // A type mapping of node-redis can turn text into buffers.
+  return reply.map((each) => (Buffer.isBuffer(each) ? each.toString() : each));
 }
 
-function toScriptingClient(redis: ScriptingClient | NodeRedisScriptingClient): ScriptingClient {
-  if (hasMethods(redis, 'evalsha', 'eval')) return redis as ScriptingClient;
-  if (!hasMethods(redis, 'evalSha', 'eval')) {
-    throw new LockOptionsError('redis', redis, 'give a client of ioredis, iovalkey or node-redis.');
-  }
-  const send =
-    (method: 'evalSha' | 'eval') =>
-    async (script: string, keyCount: number, ...args: string[]) => {
-      const options = { keys: args.slice(0, keyCount), arguments: args.slice(keyCount) };
-      const reply = await (redis as NodeRedisScriptingClient)[method](script, options);
-      // A type mapping of the client can turn text into buffers.
-      return Array.isArray(reply) ? reply.map((each) => (Buffer.isBuffer(each) ? each.toString() : each)) : reply;
-    };
-  return { evalsha: send('evalSha'), eval: send('eval') };
+/** The scripts are short, so their hashes would save nearly nothing, and cost a round trip after each restart. */
+function evaluate(redis: object, script: string, keys: string[], args: string[]): Promise<unknown> {
+  if (hasMethods(redis, 'evalSha')) return (redis as NodeRedisScriptingClient).eval(script, { keys, arguments: args });
+  return (redis as ScriptingClient).eval(script, keys.length, ...keys, ...args);
 }
 
 /** Doesn't contain the reply, which may be the result of another command, with secret data. */

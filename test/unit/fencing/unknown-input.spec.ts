@@ -37,7 +37,7 @@ describe('Guarded writes', () => {
   describe('with a lock', () => {
     const SENT = new Error('A command was sent.');
     const send = (): Promise<never> => Promise.reject(SENT);
-    const redis = { evalsha: send, eval: send };
+    const redis = { eval: send };
     const collection = { findOneAndUpdate: send };
     const locks = new LockManager(new MemoryStore());
 
