@@ -3,8 +3,8 @@ import { checkChoice } from '../common/options.js';
 import { findScopeOfRun } from '../locks/units/lock-scope.js';
 import { currentUnits } from '../locks/units/unit.js';
 import { toClaim, type FenceOptions, type FencingLock, type ResourceAndToken } from './fence.js';
-import type { MysqlConnection, MysqlPool } from './libraries/mysql2.js';
-import type { PooledClient, SqlPool } from './libraries/pg.js';
+import type { MysqlPool } from './libraries/mysql2.js';
+import type { SqlPool } from './libraries/pg.js';
 import type { SqliteDatabase } from './sql-session.js';
 import type { Request } from './transactions/guarded-transaction.js';
 import { joinOrRun } from './transactions/nesting.js';
@@ -33,35 +33,35 @@ export type TransactionalDatabase =
   | { readonly connection: { readonly startSession: unknown } };
 
 /** The type of the transaction that the library of `Db` passes to a callback. */
-export type TransactionOf<Db> = Db extends { $transaction(callback: (tx: infer Prisma) => any): any }
-  ? Prisma
-  : Db extends { createQueryRunner: unknown; manager: infer TypeOrm }
-    ? TypeOrm
-    : Db extends { getRepository: unknown } // An entity manager of TypeORM or MikroORM
-      ? Db
-      : Db extends { em: infer MikroOrm }
-        ? MikroOrm
-        : Db extends { startSession(): Promise<infer Mongoose> }
-          ? Mongoose
-          : Db extends { unsafe: unknown; begin(mode: string, callback: (tx: infer PostgresJs) => any): any }
-            ? PostgresJs
-            : Db extends { getDialect: unknown; transaction(): Promise<infer Sequelize> }
-              ? Sequelize
-              : Db extends { selectFrom: unknown; transaction(): { execute(callback: (tx: infer Kysely) => any): any } }
-                ? Kysely
-                : Db extends { $client: SqliteDatabase } // Drizzle on better-sqlite3
-                  ? Db
-                  : Db extends { transaction(callback: (tx: infer Other) => any): any }
-                    ? Other
-                    : Db extends { release: unknown } // The connection that the work of an outer call has got
-                      ? Db
-                      : Db extends SqlPool<infer Client>
-                        ? Client
-                        : Db extends MysqlPool<infer Connection>
-                          ? Connection
-                          : Db extends SqliteDatabase
-                            ? Db
-                            : never;
+export type TransactionOf<Db> =
+  Db extends SqlPool<infer Client>
+    ? Client
+    : Db extends MysqlPool<infer Connection>
+      ? Connection
+      : Db extends SqliteDatabase | { $client: SqliteDatabase } // Also Drizzle on better-sqlite3
+        ? Db
+        : Db extends { $transaction(callback: (tx: infer Prisma) => any): any }
+          ? Prisma
+          : Db extends { createQueryRunner: unknown; manager: infer TypeOrm }
+            ? TypeOrm
+            : Db extends { getRepository: unknown } // An entity manager of TypeORM or MikroORM
+              ? Db
+              : Db extends { em: infer MikroOrm }
+                ? MikroOrm
+                : Db extends { startSession(): Promise<infer Mongoose> }
+                  ? Mongoose
+                  : Db extends { unsafe: unknown; begin(mode: string, callback: (tx: infer PostgresJs) => any): any }
+                    ? PostgresJs
+                    : Db extends { getDialect: unknown; transaction(): Promise<infer Sequelize> }
+                      ? Sequelize
+                      : Db extends {
+                            selectFrom: unknown;
+                            transaction(): { execute(callback: (tx: infer Kysely) => any): any };
+                          }
+                        ? Kysely
+                        : Db extends { transaction(callback: (tx: infer Other) => any): any }
+                          ? Other
+                          : Db; // The connection that the work of an outer call has got
 
 /**
  * Runs `callback` in a database transaction, unless a later holder of the lock has already claimed its keys in that
@@ -77,45 +77,21 @@ export type TransactionOf<Db> = Db extends { $transaction(callback: (tx: infer P
  * Send all queries through `tx`, and await them in `callback`. Other queries have no protection, and `tx` refuses
  * queries after `callback` has ended. If a job needs several transactions, call this function for each of them. A call
  * inside of `callback` joins the transaction, unless it has `join: false` or a lock with `once` that `callback` has taken.
+ * On SQLite, all statements on `db` belong to the transaction until it ends. MongoDB repeats `callback` after a conflict.
  * @param lock the lock, or `{ resource, token }` if the data has another name than the key
  * @throws StaleTokenError if a later holder has claimed the resource. `callback` has not run.
  * @throws FencedTransactionError if the transaction has ended or failed, and `callback` has continued.
  * @throws LockOptionsError for invalid arguments, and if the table of `fencingSchemaSql()` is missing.
  */
-export function fencedTransaction<Client extends PooledClient, Result>(
-  pool: SqlPool<Client>,
-  lock: FencingLock | ResourceAndToken | undefined,
-  callback: (tx: Client) => PromiseLike<Result> | Result,
-  options?: FencedTransactionOptions,
-): Promise<Result>;
-/** Runs `callback` in a guarded transaction of MySQL or MariaDB. */
-export function fencedTransaction<Connection extends MysqlConnection, Result>(
-  pool: MysqlPool<Connection>,
-  lock: FencingLock | ResourceAndToken | undefined,
-  callback: (tx: Connection) => PromiseLike<Result> | Result,
-  options?: FencedTransactionOptions,
-): Promise<Result>;
-/** Runs `callback` in a guarded transaction of SQLite. All statements on `db` belong to it until it ends. */
-export function fencedTransaction<Database extends SqliteDatabase, Result>(
-  db: Database,
-  lock: FencingLock | ResourceAndToken | undefined,
-  callback: (tx: Database) => PromiseLike<Result> | Result,
-  options?: FencedTransactionOptions,
-): Promise<Result>;
-/** Runs `callback` in a guarded transaction of an ORM or a query builder. MongoDB repeats `callback` after a conflict. */
-export function fencedTransaction<Db extends TransactionalDatabase | SqlPool | MysqlPool | SqliteDatabase, Result>(
-  // The compiler explains only the last overload. If that refused a pool, it would blame the pool for a wrong `lock`.
+export async function fencedTransaction<
+  Db extends TransactionalDatabase | SqlPool | MysqlPool | SqliteDatabase,
+  Result,
+>(
   db: Db,
   lock: FencingLock | ResourceAndToken | undefined,
   callback: (tx: TransactionOf<Db>) => PromiseLike<Result> | Result,
   options?: FencedTransactionOptions,
-): Promise<Result>;
-export async function fencedTransaction(
-  db: unknown,
-  lock: FencingLock | ResourceAndToken | undefined,
-  callback: (tx: any) => unknown,
-  options?: FencedTransactionOptions,
-): Promise<unknown> {
+): Promise<Result> {
   if (options !== undefined && typeof options !== 'object') {
     throw new LockOptionsError('options', options, "give an object, such as `{ isolationLevel: 'SERIALIZABLE' }`.");
   }
@@ -133,7 +109,7 @@ export async function fencedTransaction(
   };
   const endStep = findScopeOfRun()?.lock.innerWork!.beginStep();
   try {
-    return await joinOrRun(db, request);
+    return (await joinOrRun(db, request)) as Result;
   } finally {
     endStep?.();
   }

@@ -28,6 +28,10 @@ const TYPES: readonly [db: string, tx: string][] = [
   ['mongoose.Connection', 'mongoose.ClientSession'],
   ['typeof mongoose', 'mongoose.ClientSession'],
   ['mysql.Pool', 'mysql.PoolConnection'],
+  ['mysql.PoolConnection', 'mysql.PoolConnection'],
+  ['pg.Pool', 'pg.PoolClient'],
+  ['pg.PoolClient', 'pg.PoolClient'],
+  ['DatabaseSync', 'DatabaseSync'],
 ];
 
 const PROGRAM = `
@@ -42,6 +46,8 @@ import type * as kysely from 'kysely';
 import type mongoose from 'mongoose';
 import type * as mysql from 'mysql2/promise';
 import { claimFence, fencedTransaction, type Lock } from 'nestjs-fenced-lock';
+import type { DatabaseSync } from 'node:sqlite';
+import type pg from 'pg';
 import type postgres from 'postgres';
 import type * as sequelize from 'sequelize';
 import type * as typeorm from 'typeorm';
