@@ -9,7 +9,7 @@ import type { LockState } from '../stores/lock-store.js';
 import type { Mark } from '../stores/support/marked-grant.js';
 import { keysOfWork } from './key-spellings.js';
 import type { LockSettings } from './lock.options.js';
-import type { StoredLock } from './holding/store-client.js';
+import { ownerOf, type StoredLock } from './holding/store-client.js';
 
 /** The key stays taken meanwhile, so a lost answer must not delay its release for long. */
 const BACKOFF = new Backoff(50, 1000);
@@ -66,12 +66,19 @@ export class CompletedWork {
 
   /**
    * Marks the work of a held lock as done. While the store does not answer, tries again for the ttl of the lock.
+   * @param keys those of the work, if it has borrowed them from `lock`
    * @param onRepeat called before each further attempt
    * @returns false if the lock is not held any more
    * @throws LockUnavailableError if the store has not confirmed the mark
    */
-  add(lock: StoredLock, work: string, settings: LockSettings, onRepeat?: () => void): Promise<boolean> {
-    return this.writeForTtl(lock, () => this.#writeMarks(lock, work, settings), onRepeat);
+  add(
+    lock: StoredLock,
+    work: string,
+    settings: LockSettings,
+    keys = lock.keys,
+    onRepeat?: () => void,
+  ): Promise<boolean> {
+    return this.writeForTtl(lock, () => this.#writeMarks(keys, ownerOf(lock, keys[0]), work, settings), onRepeat);
   }
 
   /** Repeats a request that writes marks, under the rules of `add`. */
@@ -145,14 +152,11 @@ export class CompletedWork {
     return exists;
   }
 
-  async #writeMarks(lock: StoredLock, work: string, settings: LockSettings): Promise<boolean> {
-    const { owner, owners } = lock;
-    const keys = keysOfWork(lock.keys, settings);
+  async #writeMarks(lockedKeys: Keys, owner: string, work: string, settings: LockSettings): Promise<boolean> {
+    const keys = keysOfWork(lockedKeys, settings);
     const store = this.capabilities.require('marks');
     const write = (marks: readonly Mark[]): Promise<boolean> =>
-      allTrue(
-        marks.map(({ name, rememberForMs }) => store.markDone(keys[0], owners?.[0] ?? owner, name, rememberForMs)),
-      );
+      allTrue(marks.map(({ name, rememberForMs }) => store.markDone(keys[0], owner, name, rememberForMs)));
     const { spelling, own, plain } = planMarks(keys, work, settings);
     if (spelling.length > 0 && !(await write(spelling))) return false;
     const isOwner = await write(own).catch(async (error: unknown) => {

@@ -23,6 +23,8 @@ export interface Grant {
   readonly fencingToken: number;
   /** Read before the request was sent. The lease counts from here. */
   readonly sentAt: Timestamp;
+  /** Set if a keeper has lent the keys instead: the kept lock of each one. */
+  readonly lenders?: readonly HeldLock[];
 }
 
 /** What all locks of a manager share. */
@@ -64,6 +66,7 @@ export class HeldLock extends Lock implements LivingLock {
   readonly owners: readonly string[] | undefined;
   /** What the store has granted. Events and logs also contain it for parallel holders, which have no fencing token. */
   readonly token: number;
+  readonly lenders: readonly HeldLock[] | undefined;
   indexInSet = 0;
   /** A function, because a deep copy or a deep Proxy would replace a plain reference too. */
   private readonly [ORIGINAL] = (): HeldLock => this;
@@ -82,6 +85,7 @@ export class HeldLock extends Lock implements LivingLock {
     this.owner = grant.owner;
     this.owners = grant.owners && this.keys.map((key) => grant.owners![grant.keys.indexOf(key)]!);
     this.token = grant.fencingToken;
+    this.lenders = grant.lenders;
     this.#settings = settings;
     this.#context = context;
     this.#lease = new Lease(settings, grant.sentAt);

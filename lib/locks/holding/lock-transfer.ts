@@ -75,6 +75,9 @@ export async function transferLock(
   options: TransferOptions,
 ): Promise<string> {
   const { key, keys, owner: holder, owners, token: fencingToken } = lock;
+  if (lock.lenders) {
+    throw new LockOptionsError('transfer of lock', key, 'an open transaction or a route keeps it. Use another lock.');
+  }
   const withinMs = toMs('within', options?.within, SHORTEST_TTL_MS);
   const option = parallelOption(lock);
   if ((spellings?.encoded ?? keys).length > 1 || option !== undefined) {

@@ -12,6 +12,10 @@ export interface StoredLock extends Pick<RenewalRequest, 'key' | 'owner' | 'hasE
   readonly mode: 'exclusive' | 'shared';
 }
 
+export function ownerOf({ keys, owner, owners }: StoredLock, key: string): string {
+  return owners?.[keys.indexOf(key)] ?? owner;
+}
+
 /** Takes the answers to the renewals of a held lock. */
 export type LockRenewal = RenewalRequest & { readonly lock: StoredLock };
 

@@ -29,7 +29,6 @@ const NOW_KEPT = new Error('A keeper around this call has got one of its keys.')
 /** Gets the lock of a call whose keepers can have its keys already. */
 export class Borrowing {
   #around: readonly KeptKeys[];
-  #lenders: readonly HeldLock[] | undefined;
   #reserved: Loan | undefined;
 
   /** @param lent the keys of a unit that only lends them */
@@ -54,16 +53,10 @@ export class Borrowing {
     void this.#reserved?.giveBack();
   }
 
-  /** The kept lock of each key, if the call has borrowed them. */
-  get lenders(): readonly HeldLock[] | undefined {
-    return this.#lenders;
-  }
-
   /** Borrows the keys that the keepers have, and acquires the others. */
   async acquire(keys: Keys, settings: LockSettings, source: KeySource): Promise<HeldLock> {
     const { clock } = this.keepers.context.runtime;
     const waitEndsAt = clock.monotonic() + settings.waitMs;
-    this.#lenders = undefined;
     const reserved = this.#reserved;
     this.#reserved = undefined;
     if (reserved) return this.#borrow(reserved, settings, source, waitEndsAt);
@@ -151,9 +144,7 @@ export class Borrowing {
       await loan.awaitTurn(settings, waitEndsAt, signal);
       // A unit that only lends belongs to the call that has set the `minHold`.
       if (loan.kept !== this.lent) await loan.awaitMinHold(waitEndsAt, signal);
-      const lock = await loan.toLock(settings);
-      this.#lenders = loan.lenders;
-      return lock;
+      return loan.toLock(settings);
     };
     try {
       return await source.wait(borrow(), (reason) => stopped.abort(reason));

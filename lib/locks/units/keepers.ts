@@ -1,24 +1,14 @@
-import type { HeldLock, HeldLockContext } from '../holding/held-lock.js';
-import type { LockEventReporter } from '../lock-events.js';
 import type { LockSettings } from '../lock.options.js';
-import type { Shutdown } from '../shutdown/shutdown.js';
 import { isOpen, watchOf, type Keeper, type ObservedKeeper } from './keeper.js';
 import { KeptKeys, type KeepingContext } from './kept-keys.js';
 import type { Units } from './unit.js';
-
-export interface KeepersContext extends KeepingContext {
-  readonly shutdown: Shutdown;
-  readonly reporter: LockEventReporter;
-  /** For the locks that calls borrow. */
-  readonly borrowing: HeldLockContext;
-}
 
 /** Finds the keepers around the calls of one manager, and the keys of that manager which each of them has. */
 export class Keepers {
   readonly #keptKeys = new WeakMap<Keeper, KeptKeys>();
   #search: () => readonly ObservedKeeper[] = () => [];
 
-  constructor(readonly context: KeepersContext) {}
+  constructor(readonly context: KeepingContext) {}
 
   /** @param search returns the keepers of the running code that only the async context of another package shows */
   searchWith(search: () => readonly ObservedKeeper[]): void {
@@ -63,11 +53,6 @@ export class Keepers {
   findLent(lender: Keeper, keys: readonly string[]): KeptKeys | undefined {
     const kept = this.#keptKeys.get(lender);
     return kept && keys.some((key) => kept.lockOf(key)) ? kept : undefined;
-  }
-
-  /** Whether the lock has lasted beyond its work for a keeper. */
-  hasKept(lock: HeldLock): boolean {
-    return this.context.keptLocks.has(lock);
   }
 
   /** A call that follows the end of a keeper at once must not find its key busy. Undefined if it need not wait. */

@@ -26,15 +26,12 @@ export class Keeping {
     this.#readUses = this.#around.map(({ keeper }) => keeper.watchUse(scope));
   }
 
-  /**
-   * Also for work that has thrown, because its caller may catch the error, and save what it has written.
-   * @param lenders the locks from which the call has borrowed its keys
-   */
-  workEnded(lenders: readonly HeldLock[] | undefined): void {
+  /** Also for work that has thrown, because its caller may catch the error, and save what it has written. */
+  workEnded(): void {
     const { handle, lock, group } = this.scope;
     const { keptBy } = this.settings;
     if (lock.hasEnded) return;
-    if (handle === lock) this.#passToKeepersAround([...new Set(lenders ?? [lock])]);
+    if (handle === lock) this.#passToKeepersAround([...new Set(lock.lenders ?? [lock])]);
     if (keptBy && !keptBy.hasSucceeded) this.#deciders.push(keptBy);
     if (!keptBy?.isOpen) return;
     this.keepers.keptBy(keptBy).keep(lock, group);

@@ -1,10 +1,11 @@
 import { semaphoreOf } from '../../common/lock-key.js';
 import type { Runtime } from '../../common/runtime.js';
-import type { CompletedWork } from '../completed-work.js';
-import type { HeldLock, HolderRelease } from '../holding/held-lock.js';
+import type { HeldLock, HeldLockContext, HolderRelease } from '../holding/held-lock.js';
 import type { Completion } from '../holding/marked-release.js';
+import type { LockEventReporter } from '../lock-events.js';
 import type { LockWarnings } from '../lock-warnings.js';
 import type { LockSettings } from '../lock.options.js';
+import type { Shutdown } from '../shutdown/shutdown.js';
 import type { TaskGroup } from '../shutdown/task-group.js';
 import type { Keeper, KeptWork } from './keeper.js';
 import { ReentryTurns } from './reentry-turns.js';
@@ -37,7 +38,9 @@ export class PendingMarker {
 
 export interface KeepingContext {
   readonly runtime: Runtime;
-  readonly completedWork: CompletedWork;
+  readonly holding: HeldLockContext;
+  readonly shutdown: Shutdown;
+  readonly reporter: LockEventReporter;
   readonly warnings: LockWarnings;
   /** The locks that have lasted beyond their work. */
   readonly keptLocks: WeakSet<HeldLock>;
@@ -157,22 +160,11 @@ export class KeptKeys {
   }
 
   async #save({ lock, settings }: PendingMarker, onRepeat: () => void): Promise<void> {
-    const { completedWork, warnings } = this.context;
+    const { holding, warnings } = this.context;
     const holder = this.#locks.get(lock.key) ?? lock;
-    const { keys, key, ttlMs, mode } = lock;
-    const stored = {
-      keys,
-      key,
-      ttlMs,
-      mode,
-      owner: ownerOf(holder, key),
-      owners: undefined,
-      get hasEnded(): boolean {
-        return holder.hasEnded;
-      },
-    };
     try {
-      if (!(await completedWork.add(stored, settings.once!, settings, onRepeat))) holder.abort('taken');
+      if (!(await holding.completedWork.add(holder, settings.once!, settings, lock.keys, onRepeat)))
+        holder.abort('taken');
       if (holder.loss) throw holder.loss;
     } catch (error) {
       warnings.notMarked(lock, error);
@@ -184,10 +176,6 @@ export class KeptKeys {
     this.#releases.delete(lock);
     await release?.(completion);
   }
-}
-
-export function ownerOf({ keys, owner, owners }: HeldLock, key: string): string {
-  return owners?.[keys.indexOf(key)] ?? owner;
 }
 
 function namesOf(keys: string | readonly string[], { once, aliases = [] }: LockSettings): string[] {

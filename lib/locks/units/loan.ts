@@ -1,13 +1,12 @@
 import { msUntil, now } from '../../common/deadline.js';
-import { LockBusyError, LockOptionsError, toUnavailableError, type LossReason } from '../../common/errors.js';
+import { LockBusyError, toUnavailableError, type LossReason } from '../../common/errors.js';
 import { parallelOption } from '../../common/lock-key.js';
 import { pause, withTimeout } from '../../common/promises.js';
 import type { Keys } from '../acquiring/acquirer.js';
 import { HeldLock, type HolderRelease } from '../holding/held-lock.js';
-import type { LockClient, LockRenewal } from '../holding/store-client.js';
+import { ownerOf, type LockClient, type LockRenewal } from '../holding/store-client.js';
 import type { LockSettings } from '../lock.options.js';
-import type { KeepersContext } from './keepers.js';
-import { ownerOf, type KeptKeys } from './kept-keys.js';
+import type { KeepingContext, KeptKeys } from './kept-keys.js';
 
 /** By the kept lock and its key. A key gets a higher token when a call borrows it together with a younger key. */
 const raisedTokens = new WeakMap<HeldLock, Map<string, number>>();
@@ -24,8 +23,8 @@ export class Loan implements LockClient {
   constructor(
     readonly kept: KeptKeys,
     readonly keys: Keys,
-    readonly lenders: readonly HeldLock[],
-    private readonly context: KeepersContext,
+    private readonly lenders: readonly HeldLock[],
+    private readonly context: KeepingContext,
   ) {
     this.#releases = [...new Set(lenders)].map((lender) => lender.addHolder());
   }
@@ -53,13 +52,9 @@ export class Loan implements LockClient {
     const { keys, lenders, context } = this;
     const fencingToken = parallelOption(settings) ? lenders[0]!.token : await this.#combineTokens();
     const owners = keys.map((key, index) => ownerOf(lenders[index]!, key));
-    const at = now(context.borrowing.clock);
-    const transfer = async (): Promise<never> => {
-      const remedy = 'an open transaction or a route keeps it. Use another lock.';
-      throw new LockOptionsError('transfer of lock', keys[0], remedy);
-    };
-    const grant = { keys, owner: owners[0]!, owners, fencingToken, sentAt: at };
-    return new HeldLock(grant, settings, { ...context.borrowing, client: this, transfer }, at);
+    const at = now(context.runtime.clock);
+    const grant = { keys, owner: owners[0]!, owners, fencingToken, sentAt: at, lenders };
+    return new HeldLock(grant, settings, { ...context.holding, client: this }, at);
   }
 
   giveBack(): Promise<unknown> {
@@ -115,9 +110,9 @@ export class Loan implements LockClient {
   }
 
   async #raise(lender: HeldLock, key: string, token: number): Promise<void> {
-    const { borrowing, runtime } = this.context;
+    const { holding, runtime } = this.context;
     try {
-      const request = borrowing.capabilities.require('severalKeys').raiseFence(key, ownerOf(lender, key), token);
+      const request = holding.capabilities.require('severalKeys').raiseFence(key, ownerOf(lender, key), token);
       if (!(await withTimeout(request, lender.ttlMs, runtime.timers))) lender.abort('taken');
     } catch (error) {
       throw toUnavailableError(key, error);

@@ -17,7 +17,7 @@ it('A shutdown stops the next step of a job, but not the work that continues aft
 it('The `maxHold` of a job ends only the locks that its method still awaits', async () => {
   const { locks, runtime } = manualLocks();
   const lock = (await locks.acquire('job', { ttl: '3s', maxHold: '4s' })) as HeldLock;
-  const work = new InnerWork(lock, locks.context.keepers.context.borrowing);
+  const work = new InnerWork(lock, locks.context.keepers.context.holding);
   const abort = jest.fn<(step: string) => void>();
   const begin = (step: string) => work.beginStep({ abort: () => abort(step) });
   begin('has ended')();
