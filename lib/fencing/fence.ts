@@ -1,7 +1,7 @@
 import { LockOptionsError, StaleTokenError } from '../common/errors.js';
 import { withLowerCaseIds } from '../common/lock-key.js';
 import { HeldLock } from '../locks/holding/held-lock.js';
-import { formerKeysOf, ReentrantLock } from '../locks/holding/reentrancy.js';
+import { ReentrantLock } from '../locks/holding/reentrancy.js';
 import { Lock } from '../locks/lock.js';
 import { findScope } from '../locks/units/lock-scope.js';
 
@@ -61,9 +61,11 @@ export function toClaim(fence: FencingLock | ResourceAndToken | undefined, optio
     "`{ resource, token }`, where `resource` names the protected data, such as 'invoice:42'",
   );
   const given = toResources(isLock(fence) ? fence.keys : fence!.resource);
-  const resources = [...new Set([...given.map(withLowerCaseIds).sort(), ...(formerKeysOf(fence) ?? given)])];
   const lock = fence instanceof Lock ? fence : undefined;
-  return { resources, token, schema: options?.schema, lock, heldLock: heldLockOf(lock, token) };
+  const heldLock = heldLockOf(lock, token);
+  const former = (lock && heldLock?.formerKeys) ?? given;
+  const resources = [...new Set([...given.map(withLowerCaseIds).sort(), ...former])];
+  return { resources, token, schema: options?.schema, lock, heldLock };
 }
 
 /** A bare token, as `@FencingToken()` injects it, has a known lock only in the async context of that lock. */

@@ -12,11 +12,9 @@ export class ReentrantLock extends Lock {
   /** An object, so that a Proxy or a copy of this handle shares it. */
   private readonly state = { isReleased: false };
 
-  /** @param onComplete marks the work of this handle as done, if it has its own `once` */
   constructor(
     readonly outer: HeldLock,
     private readonly onRelease?: () => Promise<boolean>,
-    private readonly onComplete?: () => Promise<unknown>,
   ) {
     super();
     this.key = outer.key;
@@ -67,7 +65,7 @@ export class ReentrantLock extends Lock {
 
   async complete(): Promise<void> {
     this.assertHeld();
-    await (this.onComplete ? this.onComplete() : this.outer.complete());
+    await this.outer.complete();
   }
 
   async transfer(): Promise<never> {
@@ -96,12 +94,6 @@ export function isReleased(handle: Lock): boolean {
   return (handle instanceof HeldLock || handle instanceof ReentrantLock) && handle.isReleased;
 }
 
-/** Returns the keys that the lock of `handle` has had up to 0.9.5, if they differ. */
-export function formerKeysOf(handle: unknown): readonly string[] | undefined {
-  const lock = handle instanceof ReentrantLock ? handle.outer : handle;
-  return lock instanceof HeldLock ? lock.unwrap().formerKeys : undefined;
-}
-
 /** Whether `handle` still holds one of the keys that a call asks for. */
 export function holdsAnyOf(handle: Lock, keys: readonly string[], { slots }: LockSettings): boolean {
   const isRequested = (key: string): boolean => keys.includes(slots === undefined ? key : semaphoreOf(key));
@@ -113,9 +105,7 @@ export function isEnoughFor(outer: HeldLock, keys: readonly string[], settings: 
   // A lock with parallel holders is only enough for a call that allows the same ones.
   const outerOption = parallelOption(outer);
   if (outerOption !== undefined && outerOption !== parallelOption(settings)) return false;
-  // A marker names all keys of its lock.
-  if (settings.once !== undefined && keys.length !== outer.keys.length) return false;
-  const { once, spellings, slots } = settings;
-  const choices = once === undefined && spellings ? [spellings.plain, spellings.encoded] : [keys];
+  const { spellings, slots } = settings;
+  const choices = spellings ? [spellings.plain, spellings.encoded] : [keys];
   return slots !== undefined || choices.some((needed) => needed.every((key) => outer.keys.includes(key)));
 }

@@ -2,7 +2,6 @@ import { LockReentryError } from '../../common/errors.js';
 import { adviseOnReentry } from '../../common/lock-advice.js';
 import type { Runtime } from '../../common/runtime.js';
 import type { Keys } from '../acquiring/acquirer.js';
-import type { CompletedWork } from '../completed-work.js';
 import type { MissingSpellings } from '../holding/missing-spellings.js';
 import { isReleased, ReentrantLock } from '../holding/reentrancy.js';
 import type { Lock } from '../lock.js';
@@ -11,11 +10,6 @@ import { isAwaitedBy } from './async-stack.js';
 import { findScope, scopesOf, type LockScope } from './lock-scope.js';
 import { turnsOf } from './reentry-turns.js';
 import { currentUnits, enterUnit, type Unit } from './unit.js';
-
-interface ReentryContext {
-  readonly runtime: Runtime;
-  readonly completedWork: CompletedWork;
-}
 
 /**
  * The rest of a function that has re-entered a lock with `acquire`, which opens no scope. This unit doesn't reach the
@@ -34,14 +28,13 @@ class HandleUnit implements Unit {
  * @param hasCallback false for `acquire`, which must call this before it returns its promise
  */
 export async function reenter(
-  { runtime, completedWork }: ReentryContext,
+  runtime: Runtime,
   { lock }: LockScope,
   keys: Keys,
   settings: LockSettings,
   hasCallback: boolean,
   missingSpellings: MissingSpellings | undefined,
 ): Promise<Lock> {
-  const { once } = settings;
   const turns = turnsOf(lock, runtime);
   const removeHolder = lock.addHolder();
   const leave = (): Promise<boolean> => {
@@ -49,8 +42,7 @@ export async function reenter(
     return removeHolder();
   };
   const release = missingSpellings ? () => missingSpellings.release().then(leave) : leave;
-  const complete = once === undefined ? undefined : () => completedWork.add(lock, once, settings);
-  const handle: Lock = new ReentrantLock(lock, release, complete);
+  const handle: Lock = new ReentrantLock(lock, release);
   if (!hasCallback) enterUnit(new HandleUnit(handle));
   try {
     const unseen = findUnseenHandles();
