@@ -41,3 +41,8 @@ export function patch<T extends object, K extends keyof T>(target: T, name: K, a
     postponedRestorers.get(original)?.();
   };
 }
+
+/** @param effect what doesn't work, because the package has changed a private member */
+export function describeVersion(packageName: string, effect: string): string {
+  return `This version of ${packageName} is not supported. ${effect} Update nestjs-fenced-lock, or install an earlier version of that package.`;
+}

@@ -1,15 +1,15 @@
-import { readFileSync } from 'node:fs';
-import { resolve } from 'node:path';
+import { logOnce } from '../../common/log-once.js';
+import { describeVersion } from '../../common/patch.js';
 
 const LATE_STATEMENTS =
   'fencedTransaction() no longer refuses each statement that comes after the end of its work, or after a COMMIT or ROLLBACK of the work. ' +
   'Such a statement can run without the claim.';
 
-const warnings = new Set<string>();
+const warnOnce = logOnce((message) => process.emitWarning(message, 'LockOptionsWarning'));
 
 /** Warns once in each process if a library has changed a private member that the guard of a transaction needs. */
 export class PatchCheck {
-  #explain = (effect: string): string => blameVersion(this.packageName, effect);
+  #explain = (effect: string): string => describeVersion(this.packageName, effect);
 
   /**
    * @param isReal false for a mock, which has only the members that its test calls. A member that applications rarely
@@ -22,9 +22,7 @@ export class PatchCheck {
 
   /** @param effect what doesn't work if `isMet` is false */
   require(isMet: boolean, effect = LATE_STATEMENTS): void {
-    if (isMet || !this.isReal || warnings.has(this.packageName + effect)) return;
-    warnings.add(this.packageName + effect);
-    process.emitWarning(this.#explain(effect), 'LockOptionsWarning');
+    if (!isMet && this.isReal) warnOnce(this.#explain(effect));
   }
 
   /** The application has bypassed a patch, so the version is not to blame if a later check fails. */
@@ -36,27 +34,4 @@ export class PatchCheck {
   requireMethods(target: any, names: readonly PropertyKey[]): void {
     this.require(names.every((name) => typeof target?.[name] === 'function'));
   }
-}
-
-function blameVersion(packageName: string, effect: string): string {
-  const version = findVersion(packageName);
-  const remedy = 'Update nestjs-fenced-lock, or install an earlier version of that package.';
-  return `This version of ${packageName}${version ? ` (${version})` : ''} is not supported. ${effect} ${remedy}`;
-}
-
-/**
- * Few libraries tell their version, and many don't export their `package.json`. So this looks for that file above the
- * program and the working directory. A bundle has none.
- */
-function findVersion(packageName: string): string | undefined {
-  if (packageName === 'Bun') return process.versions['bun'];
-  for (const file of [process.argv[1] ?? 'package.json', 'package.json']) {
-    try {
-      const path = process.getBuiltinModule('node:module').findPackageJSON(packageName, resolve(file))!;
-      return JSON.parse(readFileSync(path, 'utf8')).version;
-    } catch {
-      // The package is not above this file.
-    }
-  }
-  return undefined;
 }

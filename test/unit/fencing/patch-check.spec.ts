@@ -7,20 +7,14 @@ const query = async (): Promise<unknown> => [{ token: fence.token }];
 const passing = (tx: object) => (work: (given: object) => unknown) => work(tx);
 
 describe('The warning about a changed library', () => {
-  it('appears once, with the installed version, and says what is no longer refused', () => {
+  it('appears once, and says what is no longer refused', () => {
     using warn = jest.spyOn(process, 'emitWarning').mockReturnValue();
     for (const check of [new PatchCheck('ms', true), new PatchCheck('ms', true)]) check.requireMethods({}, ['query']);
     const message =
-      'This version of ms (2.1.3) is not supported. fencedTransaction() no longer refuses each statement that comes after the end of its work, ' +
+      'This version of ms is not supported. fencedTransaction() no longer refuses each statement that comes after the end of its work, ' +
       'or after a COMMIT or ROLLBACK of the work. Such a statement can run without the claim. ' +
       'Update nestjs-fenced-lock, or install an earlier version of that package.';
     expect(warn.mock.calls).toEqual([[message, 'LockOptionsWarning']]);
-  });
-
-  it('has no version in a bundle', () => {
-    using warn = jest.spyOn(process, 'emitWarning').mockReturnValue();
-    new PatchCheck('a-bundled-library', true).require(false);
-    expect(warn.mock.calls[0]![0]).toMatch(/^This version of a-bundled-library is not/);
   });
 });
 

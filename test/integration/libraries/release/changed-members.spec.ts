@@ -7,7 +7,7 @@ import { oncePerRun } from '../../../support/jest/once-per-run.js';
 import { PHRASES } from '../../../support/phrases.js';
 import { PostgresServer } from '../../../support/servers/postgres-server.js';
 import { runCommand } from '../../packed-package/run-command.js';
-import { CURRENT_VERSIONS, installLibraries } from '../application.js';
+import { installLibraries } from '../application.js';
 import { DATABASES, type Database } from '../differential/databases.js';
 
 const LATE = 'after the end of its work';
@@ -89,7 +89,7 @@ describe('If a library renames a private member, guarded transactions commit, an
     ['MikroORM', /\bgetExecutor\b/, ['@mikro-orm', 'kysely'], '@mikro-orm/core', LATE],
   ])('%s, %s', async (library, member, scopes, packageName, effect) => {
     for (const scope of [scopes].flat()) await rename(scope, member);
-    const start = `This version of ${packageName} (${CURRENT_VERSIONS[packageName]}) ${PHRASES.unsupportedVersion}`;
+    const start = `This version of ${packageName} ${PHRASES.unsupportedVersion}`;
     const warnings = await warningsOf(library);
     expect(warnings).toEqual([expect.stringContaining(start)]);
     expect(warnings[0]).toContain(effect);
