@@ -31,6 +31,9 @@ export interface FencingLock {
   readonly fencingToken: number;
 }
 
+/** For a guarded write whose data name the resource themselves. */
+export type LockOrToken = FencingLock | { readonly token: number | undefined } | undefined;
+
 /** Options of `fencedTransaction`, `claimFence` and `fencingSchemaSql`. */
 export interface FenceOptions {
   /**
@@ -83,10 +86,7 @@ const UNIT_TEST_ADVICE =
  * @param tokenForm how the calling function accepts a token, for the message
  * @throws LockOptionsError if there is no lock or no token. A lock with parallel holders throws it itself.
  */
-export function tokenOf(
-  fence: FencingLock | { readonly token: number | undefined } | undefined,
-  tokenForm = '`{ token }`',
-): number {
+export function tokenOf(fence: LockOrToken, tokenForm = '`{ token }`'): number {
   if (typeof fence === 'number') {
     const remedy = `this is a bare token. Give ${tokenForm}, or give the lock that \`@CurrentLock()\` injects.`;
     throw new LockOptionsError('lock', fence, remedy);

@@ -1,5 +1,5 @@
 import { LockOptionsError } from '../common/errors.js';
-import { isClaimed, tokenOf, type FencingLock } from './fence.js';
+import { isClaimed, tokenOf, type LockOrToken } from './fence.js';
 
 /** A collection of the MongoDB driver, or a model of Mongoose whose schema has `fence: Number`. */
 export interface DocumentCollection {
@@ -17,7 +17,7 @@ type Fields = Record<string, any>;
 export async function fencedFindOne<Document = Record<string, any>>(
   collection: DocumentCollection,
   filter: object,
-  lock: FencingLock | { readonly token: number | undefined } | undefined,
+  lock: LockOrToken,
 ): Promise<Document | null> {
   checkCollection(collection);
   checkFilter(filter);
@@ -39,7 +39,7 @@ export async function fencedUpdateOne<Document = Record<string, any>>(
   collection: DocumentCollection,
   filter: object,
   update: object,
-  lock: FencingLock | { readonly token: number | undefined } | undefined,
+  lock: LockOrToken,
 ): Promise<Document | null> {
   checkUpdate(update);
   const token = tokenOf(lock);

@@ -2,7 +2,7 @@ import { hasMethods } from '../common/has-methods.js';
 import { toMs, type Duration } from '../common/duration.js';
 import { LockOptionsError } from '../common/errors.js';
 import { quote } from '../common/redact.js';
-import { isClaimed, tokenOf, type FencingLock } from './fence.js';
+import { isClaimed, tokenOf, type FencingLock, type LockOrToken } from './fence.js';
 
 /** A client of ioredis or iovalkey, for a single Redis, a Sentinel group or a Cluster. */
 export interface ScriptingClient {
@@ -88,7 +88,7 @@ export async function fencedSet(
 export async function fencedGet(
   redis: ScriptingClient | NodeRedisScriptingClient,
   key: string,
-  lock: FencingLock | { readonly token: number | undefined } | undefined,
+  lock: LockOrToken,
 ): Promise<string | null> {
   const reply = await run(redis, GET, key, lock);
   if (reply.length !== 2) throw unexpectedReply();
@@ -99,7 +99,7 @@ async function run(
   redis: ScriptingClient | NodeRedisScriptingClient,
   script: string,
   key: string,
-  lock: FencingLock | { readonly token: number | undefined } | undefined,
+  lock: LockOrToken,
   ...args: string[]
 ): Promise<readonly unknown[]> {
   if (!hasMethods(redis, 'eval')) {

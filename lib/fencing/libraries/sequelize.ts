@@ -1,8 +1,8 @@
 import { hasMethods } from '../../common/has-methods.js';
-import { dialectOf, numberParameters, requireTransaction, type SqlSession } from '../sql-session.js';
+import { dialectOf, forDriver, requireTransaction, type SqlSession } from '../sql-session.js';
 import { before, forMethods, hookOnce, intercept, type Interceptor } from '../transactions/interceptors.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
-import { refuseOptions, sqlLibrary, unsupportedDatabase, type Library, type RunGuarded } from './library.js';
+import { refuseOptions, sqlLibrary, unsupportedDatabase, type Library } from './library.js';
 import { TransactionWatch, type ObservedTransaction } from '../transactions/transaction-watch.js';
 import { asOwner, noteCommit, watchOnce } from '../transactions/watching.js';
 import { readMessagesOfPg } from './pg.js';
@@ -19,7 +19,7 @@ export const sequelize: Library = sqlLibrary({
       handle: db,
       exclusive: dialectOf(db.getDialect()) === 'sqlite' ? db : undefined,
       transaction: (run, options) =>
-        db.transaction({ ...refuseOptions(options, 'transaction') }, (transaction: unknown) => guard(transaction, run)),
+        db.transaction({ ...refuseOptions(options, 'transaction') }, (transaction: unknown) => run(transaction, route)),
       patched: {
         packageName: 'sequelize',
         isReal: (tx) => hasMethods(db, 'showAllSchemas') && hasMethods(tx, 'afterCommit'),
@@ -55,22 +55,19 @@ function sessionOf(transaction: any): SqlSession {
     run: (sql, params, reads) => {
       // With `bind`, the statement is prepared, which MySQL can't do with all statements.
       const bind = params.length > 0 ? { bind: params } : {};
-      return db.query(numberParameters(sql), { ...bind, transaction, type: reads ? 'SELECT' : 'RAW' });
+      // Sequelize takes the parameters of PostgreSQL for each database.
+      return db.query(forDriver('postgres', sql), { ...bind, transaction, type: reads ? 'SELECT' : 'RAW' });
     },
   };
 }
 
-async function guard(transaction: any, run: RunGuarded): Promise<void> {
-  let restore: (() => void) | undefined;
-  const route = (_transaction: unknown, gate: StatementGate): object => {
-    // Sequelize finishes a transaction before it commits or rolls back, and then refuses its queries itself. After a
-    // deadlock, it does that at once, and the connection can already belong to other code.
-    const send = gate.shared((call, args) => (transaction.finished ? call(args) : gate.asynchronous(call, args)));
-    gate.watch(transaction.connection);
-    restore = intercept(transaction.connection, forMethods(STATEMENT_METHODS, send));
-    return transaction;
-  };
-  await run(transaction, route).finally(() => restore?.());
+function route(transaction: any, gate: StatementGate, atEnd: (cleanUp: () => void) => void): object {
+  // Sequelize finishes a transaction before it commits or rolls back, and then refuses its queries itself. After a
+  // deadlock, it does that at once, and the connection can already belong to other code.
+  const send = gate.shared((call, args) => (transaction.finished ? call(args) : gate.asynchronous(call, args)));
+  gate.watch(transaction.connection);
+  atEnd(intercept(transaction.connection, forMethods(STATEMENT_METHODS, send)));
+  return transaction;
 }
 
 const commitTransaction: Interceptor = (call, args) => {
