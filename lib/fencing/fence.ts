@@ -6,22 +6,16 @@ import { Lock } from '../locks/lock.js';
 import { findScope } from '../locks/units/lock-scope.js';
 
 /** Identifies a guarded write: the resource that it changes, and the fencing token of its lock. */
-export interface Fence {
+export interface ResourceAndToken {
   /**
    * The name of the protected resource, such as `'invoice:42'`, or several names. All code that writes to the resource
    * must use the same name, and a lock on the same key, because tokens of different keys can't be compared.
    */
   readonly resource: string | readonly string[];
-  /** The `lock.fencingToken`, or the value that `@FencingToken()` injects. */
-  readonly token: number;
-}
-
-/**
- * A `Fence` as a guarded write accepts it. The token can come from an optional parameter, such as
- * `@FencingToken() token?: number`. If it is undefined at run time, the write throws a `LockOptionsError`.
- */
-export interface ResourceAndToken extends Omit<Fence, 'token'> {
-  /** The `lock.fencingToken`, or the value that `@FencingToken()` injects. */
+  /**
+   * The `lock.fencingToken`, or the value that `@FencingToken()` injects into an optional parameter. If it is undefined
+   * at run time, the write throws a `LockOptionsError`.
+   */
   readonly token: number | undefined;
 }
 
@@ -110,8 +104,8 @@ function isLock(fence: object | undefined): fence is FencingLock {
   return fence !== undefined && 'fencingToken' in fence && !('resource' in fence);
 }
 
-function toResources(resource: Fence['resource']): readonly string[] {
-  const resources: readonly unknown[] = Array.isArray(resource) ? resource : [resource];
+function toResources(resource: ResourceAndToken['resource']): readonly string[] {
+  const resources = [resource].flat();
   if (resources.length === 0) {
     throw new LockOptionsError('resource', resource, 'the list is empty; name at least one resource.');
   }
@@ -119,7 +113,7 @@ function toResources(resource: Fence['resource']): readonly string[] {
     if (typeof name === 'string' && name !== '') continue;
     throw new LockOptionsError('resource', name, "name what the token protects, such as 'invoice:42'.");
   }
-  return [...new Set(resources as readonly string[])].sort();
+  return resources.sort();
 }
 
 export const MOCK_ADVICE = 'In a unit test, pass the mock to `mockFences()` from nestjs-fenced-lock/testing.';

@@ -14,11 +14,9 @@ export interface NodeRedisScriptingClient {
   eval(script: string, options: { keys: string[]; arguments: string[] }): Promise<unknown>;
 }
 
-/** A value for `fencedSet`, and the fencing token of the lock that protects it. */
+/** A value for `fencedSet`. It also needs `lock`, or the `token` that `@FencingToken()` injects. */
 export interface FencedValue {
   readonly value: string;
-  /** The `lock.fencingToken`, or the value that `@FencingToken()` injects. */
-  readonly token: number;
   /** How long Redis keeps the value. Default: without limit. A day later, an earlier holder could write again. A number means seconds. */
   readonly ttl?: Duration;
 }
@@ -67,8 +65,7 @@ return { token, redis.call('GET', KEYS[1]) }`;
 export async function fencedSet(
   redis: ScriptingClient | NodeRedisScriptingClient,
   key: string,
-  fenced: Omit<FencedValue, 'token'> &
-    ({ readonly token: number | undefined } | { readonly lock: FencingLock | undefined }),
+  fenced: FencedValue & ({ readonly token: number | undefined } | { readonly lock: FencingLock | undefined }),
 ): Promise<void> {
   const { value, ttl } = fenced;
   if (typeof value !== 'string') {

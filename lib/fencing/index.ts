@@ -1,4 +1,4 @@
-export type { Fence, FenceOptions, FencingLock, ResourceAndToken } from './fence.js';
+export type { FenceOptions, FencingLock, ResourceAndToken } from './fence.js';
 export { claimFence, fencingSchemaSql } from './claim-fence.js';
 export {
   fencedTransaction,
