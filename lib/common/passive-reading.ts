@@ -22,3 +22,12 @@ export function readValue(object: object, name: string): unknown {
 export function isObject(value: unknown): value is object {
   return typeof value === 'function' || (typeof value === 'object' && value !== null);
 }
+
+/** An object of another package that throws, such as a revoked Proxy, must not fail a call, or end the process in a timer. */
+export function ignoringErrors<T>(read: () => T): T | undefined {
+  try {
+    return read();
+  } catch {
+    return undefined;
+  }
+}

@@ -1,6 +1,6 @@
 import { isProxy } from 'node:util/types';
 import { LockOptionsError } from '../common/errors.js';
-import { definesMethods, isInspectable, isObject, readValue } from '../common/passive-reading.js';
+import { definesMethods, ignoringErrors, isInspectable, isObject, readValue } from '../common/passive-reading.js';
 import { isOpen, watchOf } from '../locks/units/keeper.js';
 import { scopesOf, type LockScope } from '../locks/units/lock-scope.js';
 import type { Claim } from './fence.js';
@@ -102,13 +102,4 @@ function fieldsOf(provider: object): object[] {
   return Object.keys(provider)
     .map((name) => readValue(provider, name))
     .filter(isObject);
-}
-
-/** An object that throws, such as a revoked Proxy, must neither fail a call nor hide the other transactions. */
-function ignoringErrors<T>(read: () => T): T | undefined {
-  try {
-    return read();
-  } catch {
-    return undefined;
-  }
 }

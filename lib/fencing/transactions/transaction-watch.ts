@@ -1,4 +1,5 @@
 import { isPromise } from 'node:util/types';
+import { ignoringErrors } from '../../common/passive-reading.js';
 import { waitAtMost } from '../../common/promises.js';
 import { systemRuntime } from '../../common/runtime.js';
 import { Keeper, type ObservedKeeper, type Snapshot, type Use } from '../../locks/units/keeper.js';
@@ -43,11 +44,8 @@ export class TransactionWatch extends Keeper implements Snapshot {
   constructor(openSession?: () => SqlSession, level?: unknown) {
     super();
     this.#level = level;
-    try {
-      this.#session = openSession?.();
-    } catch {
-      // No statement is known for this database, such as SQL Server.
-    }
+    // It throws for a database whose statements are unknown, such as SQL Server.
+    this.#session = openSession && ignoringErrors(openSession);
   }
 
   get hasSnapshot(): boolean {

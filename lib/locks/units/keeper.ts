@@ -1,3 +1,5 @@
+import { ignoringErrors } from '../../common/passive-reading.js';
+
 /** Work that has ended inside of a keeper, and whose completion marker waits for the outcome of that keeper. */
 export interface KeptWork {
   readonly isUndone: boolean;
@@ -88,13 +90,8 @@ export class Keeper {
   }
 }
 
-/** An error of another package must not fail a call, or end the process in a timer. */
 export function isOpen(keeper: ObservedKeeper): boolean {
-  try {
-    return keeper.isOpen();
-  } catch {
-    return false;
-  }
+  return ignoringErrors(keeper.isOpen) ?? false;
 }
 
 /** Resolves with undefined if the keeper has ended, or doesn't show its end. */
