@@ -1,4 +1,4 @@
-import { AsyncResource } from 'node:async_hooks';
+import { pause } from '../../common/promises.js';
 import { realTime, systemRuntime } from '../../common/runtime.js';
 import type { Claim } from '../fence.js';
 
@@ -13,28 +13,18 @@ export function idleTimeoutMsOf({ lock, heldLock }: Claim): number {
   return Math.min(lock && heldLock ? Math.ceil(heldLock.ttlMs) : BARE_TOKEN_TIMEOUT_MS, LONGEST_TIMEOUT_MS);
 }
 
-/**
- * Calls `send` three times in each timeout, until the lock has ended. Returns a function that stops this, and waits for
- * the last call, which must not outlast the transaction.
- */
-export function keepAlive(timeoutMs: number, { heldLock }: Claim, send: () => Promise<unknown>): () => Promise<void> {
-  let cancel: () => void;
-  let sending: Promise<void> | undefined;
-  // Hooks of the library can need the async context of the request.
-  const context = new AsyncResource('GuardedTransaction');
-  const sent = (): void => (sending = undefined);
-  const plan = (): void => {
-    cancel = realTime(systemRuntime).timers.start(() => {
-      // Reading `held` would count as a check by the work, which a shutdown answers with the loss of the lock.
-      if (heldLock?.loss || heldLock?.isReleased) return;
-      // If the connection is broken, the next statement of the work reports it.
-      sending ??= context.runInAsyncScope(send).then(sent, sent);
-      plan();
-    }, timeoutMs / 3);
-  };
-  plan();
-  return async () => {
-    cancel();
-    await sending;
-  };
+/** Calls `send` three times in each timeout, until the lock has ended or the signal aborts. Never rejects. */
+export async function keepAlive(
+  timeoutMs: number,
+  { heldLock }: Claim,
+  signal: AbortSignal,
+  send: () => Promise<unknown>,
+): Promise<void> {
+  for (;;) {
+    await pause(realTime(systemRuntime), timeoutMs / 3, signal, true);
+    // Reading `held` would count as a check by the work, which a shutdown answers with the loss of the lock.
+    if (signal.aborted || heldLock?.loss || heldLock?.isReleased) return;
+    // If the connection is broken, the next statement of the work reports it.
+    await send().catch(() => undefined);
+  }
 }

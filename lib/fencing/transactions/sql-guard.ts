@@ -66,8 +66,10 @@ export class SqlGuard implements Guard {
   readonly source: object;
   readonly #session: SqlSession;
   readonly #gate: StatementGate;
+  readonly #closed = new AbortController();
   #mark: Mark | undefined;
-  #stopKeepAlive: (() => Promise<void>) | undefined;
+  /** Its last statement must not outlast the transaction. */
+  #keptAlive: Promise<void> | undefined;
 
   /** @param handle identifies the database for as long as the application uses it */
   constructor(
@@ -108,7 +110,8 @@ export class SqlGuard implements Guard {
     // From the first claim on, the transaction blocks later holders.
     const idleMs = isFirst && (await this.#canLimitIdleTime()) ? idleTimeoutMsOf(claim) : undefined;
     const hasSetTimeout = await claimInSql(this.#session, claim, idleMs);
-    if (idleMs && hasSetTimeout) this.#stopKeepAlive = keepAlive(idleMs, claim, () => this.#showLife());
+    if (idleMs && hasSetTimeout)
+      this.#keptAlive = keepAlive(idleMs, claim, this.#closed.signal, () => this.#showLife());
     if (isFirst) await this.#setMark();
   }
 
@@ -125,7 +128,8 @@ export class SqlGuard implements Guard {
   }
 
   async close(isWork: () => boolean): Promise<void> {
-    await Promise.all([this.#gate.close(isWork, this.#mark?.remove), this.#stopKeepAlive?.()]);
+    this.#closed.abort('The work has ended.');
+    await Promise.all([this.#gate.close(isWork, this.#mark?.remove), this.#keptAlive]);
   }
 
   async verify(mayCommit: boolean): Promise<Failure | undefined> {

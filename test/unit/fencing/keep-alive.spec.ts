@@ -16,9 +16,11 @@ describe('The signs of life of a transaction with a bare token', () => {
 
   it('continue until the transaction ends, and no longer', async () => {
     const [ended, running] = [jest.fn(async () => undefined), jest.fn(async () => undefined)];
-    await keepAlive(3, claim, ended)();
-    const stop = keepAlive(3, claim, running);
-    await eventually(() => expect(running.mock.calls.length).toBeGreaterThan(2)).finally(stop);
+    await keepAlive(3, claim, AbortSignal.abort(), ended);
+    const closed = new AbortController();
+    const keptAlive = keepAlive(3, claim, closed.signal, running);
+    await eventually(() => expect(running.mock.calls.length).toBeGreaterThan(2)).finally(() => closed.abort());
+    await keptAlive;
     expect(ended).not.toHaveBeenCalled();
   });
 });
