@@ -4,9 +4,8 @@ import { definesMethods, ignoringErrors, isInspectable, isObject, readValue } fr
 import { isOpen, watchOf } from '../locks/units/keeper.js';
 import { scopesOf, type LockScope } from '../locks/units/lock-scope.js';
 import type { Claim } from './fence.js';
-import { SOURCES } from './libraries/index.js';
+import { mockedLibraries, SOURCES } from './libraries/index.js';
 import type { Source } from './libraries/library.js';
-import { mockedLibrary } from './libraries/mock.js';
 import { guardedTransactions } from './transactions/guarded-transaction.js';
 import type { ObservedTransaction } from './transactions/transaction-watch.js';
 import { readProvided, UNSEEN } from './transactions/watching.js';
@@ -85,7 +84,8 @@ function matches({ methods, isProxy: needsProxy }: Source, object: object): bool
 
 function findTransaction(value: object, read: typeof readTransaction): ObservedTransaction | undefined {
   return (
-    guardedTransactions.get(value)?.observed ?? (mockedLibrary(value) ? undefined : ignoringErrors(() => read(value)))
+    guardedTransactions.get(value)?.observed ??
+    (mockedLibraries.has(value) ? undefined : ignoringErrors(() => read(value)))
   );
 }
 

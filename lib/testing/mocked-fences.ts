@@ -1,7 +1,9 @@
 import { StaleTokenError } from '../common/errors.js';
 import { withLowerCaseIds } from '../common/lock-key.js';
 import type { Claim } from '../fencing/fence.js';
-import { registerMock } from '../fencing/libraries/mock.js';
+import { mockedLibraries } from '../fencing/libraries/index.js';
+import type { Library } from '../fencing/libraries/library.js';
+import type { Guard } from '../fencing/transactions/database.js';
 
 /** The tokens of a mocked database. */
 export interface MockedFences {
@@ -24,9 +26,17 @@ export interface MockedFences {
  */
 export function mockFences(db: object, tx: object = db): MockedFences {
   const claimedElsewhere = new Set<string>();
-  registerMock(db, tx, ({ resources, token }: Claim) => {
+  const claim = async ({ resources, token }: Claim): Promise<void> => {
     const stale = resources.find((resource) => claimedElsewhere.has(resource));
     if (stale !== undefined) throw new StaleTokenError(stale, token);
-  });
+  };
+  const skip = async (): Promise<undefined> => undefined;
+  const guard: Guard = { tx, claim, identify: skip, close: skip, verify: skip };
+  const library: Library = {
+    recognizes: (each) => each === db || each === tx,
+    claim: (_tx, each) => claim(each),
+    open: () => ({ handle: db, transaction: (run) => run(guard) }),
+  };
+  mockedLibraries.set(db, library).set(tx, library);
   return { claimElsewhere: (resource) => void claimedElsewhere.add(withLowerCaseIds(resource)) };
 }

@@ -4,7 +4,6 @@ import { knex } from './knex.js';
 import { kysely } from './kysely.js';
 import type { Library, Source } from './library.js';
 import { mikroOrm } from './mikro-orm.js';
-import { mockedLibrary } from './mock.js';
 import { mongodb } from './mongodb.js';
 import { mysql2 } from './mysql2.js';
 import { pg } from './pg.js';
@@ -38,7 +37,10 @@ export const SOURCES: readonly Source[] = [
   ...[pg, ...LIBRARIES].flatMap(({ sources }) => sources ?? []),
 ];
 
+/** By the objects that a test has given to `mockFences`. */
+export const mockedLibraries = new WeakMap<object, Library>();
+
 /** An unknown object is treated like one of pg, because the adapters of applications imitate its methods. */
 export function findLibrary(db: unknown): Library {
-  return mockedLibrary(db) ?? LIBRARIES.find((library) => library.recognizes(db)) ?? pg;
+  return mockedLibraries.get(db as object) ?? LIBRARIES.find((library) => library.recognizes(db)) ?? pg;
 }

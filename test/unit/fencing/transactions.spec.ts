@@ -9,7 +9,8 @@ import {
   type FencedTransactionOptions,
 } from 'nestjs-fenced-lock';
 import { withLocks } from 'nestjs-fenced-lock/testing';
-import { mockedLibrary, registerMock } from '../../../lib/fencing/libraries/mock.js';
+import { mockedLibraries } from '../../../lib/fencing/libraries/index.js';
+import { mockFences } from '../../../lib/testing/mocked-fences.js';
 import type { Database, Guard } from '../../../lib/fencing/transactions/database.js';
 import { StatementGate } from '../../../lib/fencing/transactions/statement-gate.js';
 import { manualLocks } from '../../support/locks/manual-locks.js';
@@ -51,9 +52,9 @@ function toDatabase(handle: object, steps?: Partial<Guard>): Database {
 
 /** Makes `db` the main object of a library that only logs its transactions. */
 function createDb(database: Partial<Database> = {}, steps?: Partial<Guard>, db: object = {}): object {
-  registerMock(db, db, () => undefined);
+  mockFences(db);
   // A fork in these tests is a `Database` already.
-  mockedLibrary(db)!.open = (given) => (given === db ? { ...toDatabase(db, steps), ...database } : given);
+  mockedLibraries.get(db)!.open = (given) => (given === db ? { ...toDatabase(db, steps), ...database } : given);
   return db;
 }
 

@@ -10,7 +10,7 @@ import {
   type Lock,
   type WithLockDecoratorOptions,
 } from 'nestjs-fenced-lock';
-import { registerMock } from '../../../../lib/fencing/libraries/mock.js';
+import { mockFences } from '../../../../lib/testing/mocked-fences.js';
 import {
   DUE,
   jobClass,
@@ -223,7 +223,7 @@ describe('`assertHeld()` of a run in a shutdown', () => {
   });
 
   const database = { transaction: undefined };
-  registerMock(database, {}, () => undefined);
+  mockFences(database, {});
 
   it.each<[string, (run: Run, work: () => Promise<void>) => Promise<unknown>]>([
     ['a locked method', ({ charge }, work) => charge(1, work)],
