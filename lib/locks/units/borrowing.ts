@@ -134,20 +134,16 @@ export class Borrowing {
 
   #lend(keys: Keys): Loan {
     const lenders = keys.map((key) => this.#lockOf(key)!);
-    return new Loan(this.#keeperOf(keys[0])!, keys, lenders, this.keepers.context);
+    const kept = this.#keeperOf(keys[0])!;
+    // A unit that only lends belongs to the call that has set the `minHold`.
+    return new Loan(kept, keys, lenders, kept !== this.lent, this.keepers.context);
   }
 
   async #borrow(loan: Loan, settings: LockSettings, source: KeySource, waitEndsAt: number): Promise<HeldLock> {
     const stopped = new AbortController();
     const signal = settings.signal ? AbortSignal.any([settings.signal, stopped.signal]) : stopped.signal;
-    const borrow = async (): Promise<HeldLock> => {
-      await loan.awaitTurn(settings, waitEndsAt, signal);
-      // A unit that only lends belongs to the call that has set the `minHold`.
-      if (loan.kept !== this.lent) await loan.awaitMinHold(waitEndsAt, signal);
-      return loan.toLock(settings);
-    };
     try {
-      return await source.wait(borrow(), (reason) => stopped.abort(reason));
+      return await source.wait(loan.toLock(settings, waitEndsAt, signal), (reason) => stopped.abort(reason));
     } catch (error) {
       await loan.giveBack();
       const waitedMs = Math.max(settings.ownWaitMs ?? settings.waitMs, settings.ttlMs);

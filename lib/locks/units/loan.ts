@@ -21,38 +21,29 @@ export class Loan implements LockClient {
 
   /** @param lenders the kept lock of each key */
   constructor(
-    readonly kept: KeptKeys,
+    private readonly kept: KeptKeys,
     readonly keys: Keys,
     private readonly lenders: readonly HeldLock[],
+    private readonly awaitsMinHold: boolean,
     private readonly context: KeepingContext,
   ) {
     this.#releases = [...new Set(lenders)].map((lender) => lender.addHolder());
   }
 
-  /** Borrowers exclude each other, as their own locks would. */
-  awaitTurn(settings: LockSettings, waitEndsAt: number, signal: AbortSignal): Promise<void> {
-    const maxWaitMs = settings.hasOwnWait ? msUntil(this.context.runtime.clock, waitEndsAt) : undefined;
-    return this.kept.turns.take(this, this.keys, { ...settings, signal }, { maxWaitMs });
-  }
-
-  /** `minHold` limits how often work runs, so it also applies to the calls inside of one keeper. */
-  async awaitMinHold(waitEndsAt: number, signal: AbortSignal): Promise<void> {
-    const { runtime } = this.context;
-    const times = this.lenders.map(({ keepForMs }) => Math.ceil(keepForMs));
-    const leftMs = Math.max(...times);
-    if (leftMs === 0) return;
-    if (runtime.clock.monotonic() + leftMs > waitEndsAt)
-      throw new LockBusyError(this.keys[times.indexOf(leftMs)]!, leftMs, 0, { released: true });
-    await pause(runtime, leftMs, signal);
-    signal.throwIfAborted();
-  }
-
-  /** The lock has its own signal, options and `once`, like any other. Its release gives the loan back. */
-  async toLock(settings: LockSettings): Promise<HeldLock> {
-    const { keys, lenders, context } = this;
+  /**
+   * Resolves when the call has its turn, because borrowers exclude each other, as their own locks would. The lock has its
+   * own signal, options and `once`, like any other. Its release gives the loan back.
+   * @param signal ends the wait
+   */
+  async toLock(settings: LockSettings, waitEndsAt: number, signal: AbortSignal): Promise<HeldLock> {
+    const { kept, keys, lenders, context } = this;
+    const { clock } = context.runtime;
+    const maxWaitMs = settings.hasOwnWait ? msUntil(clock, waitEndsAt) : undefined;
+    await kept.turns.take(this, keys, { ...settings, signal }, { maxWaitMs });
+    if (this.awaitsMinHold) await this.#awaitMinHold(waitEndsAt, signal);
     const fencingToken = parallelOption(settings) ? lenders[0]!.token : await this.#combineTokens();
     const owners = keys.map((key, index) => ownerOf(lenders[index]!, key));
-    const at = now(context.runtime.clock);
+    const at = now(clock);
     const grant = { keys, owner: owners[0]!, owners, fencingToken, sentAt: at, lenders };
     return new HeldLock(grant, settings, { ...context.holding, client: this }, at);
   }
@@ -93,6 +84,18 @@ export class Loan implements LockClient {
 
   get #isValid(): boolean {
     return this.lenders.every((lender) => !lender.hasEnded && !lender.loss);
+  }
+
+  /** `minHold` limits how often work runs, so it also applies to the calls inside of one keeper. */
+  async #awaitMinHold(waitEndsAt: number, signal: AbortSignal): Promise<void> {
+    const { runtime } = this.context;
+    const times = this.lenders.map(({ keepForMs }) => Math.ceil(keepForMs));
+    const leftMs = Math.max(...times);
+    if (leftMs === 0) return;
+    if (runtime.clock.monotonic() + leftMs > waitEndsAt)
+      throw new LockBusyError(this.keys[times.indexOf(leftMs)]!, leftMs, 0, { released: true });
+    await pause(runtime, leftMs, signal);
+    signal.throwIfAborted();
   }
 
   /**
