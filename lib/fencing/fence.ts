@@ -91,13 +91,9 @@ export function tokenOf(fence: LockOrToken, tokenForm = '`{ token }`'): number {
     throw new LockOptionsError('lock', fence, `${remedy} ${UNIT_TEST_ADVICE}`);
   }
   const token = isLock(fence) ? fence.fencingToken : fence.token;
-  if (token === undefined) {
-    const remedy = 'give `lock.fencingToken`, or what `@FencingToken()` injects in a `@WithLock` method.';
-    throw new LockOptionsError('token', token, `${remedy} ${UNIT_TEST_ADVICE}`);
-  }
-  if (Number.isSafeInteger(token) && token > 0) return token;
+  if (token !== undefined && Number.isSafeInteger(token) && token > 0) return token;
   const remedy = 'give `lock.fencingToken` or what `@FencingToken()` injects: a positive whole number, as a number.';
-  throw new LockOptionsError('token', token, remedy);
+  throw new LockOptionsError('token', token, token === undefined ? `${remedy} ${UNIT_TEST_ADVICE}` : remedy);
 }
 
 function isLock(fence: object | undefined): fence is FencingLock {

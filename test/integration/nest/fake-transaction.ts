@@ -1,6 +1,6 @@
 /** Looks like an open `QueryRunner` of TypeORM. The tests in `integration/libraries` have the real libraries. */
 export class FakeTransaction {
-  readonly dataSource = { options: { type: 'postgres' } };
+  readonly dataSource = { driver: { options: { type: 'postgres' } } };
   isTransactionActive = true;
 
   startTransaction(): void {}

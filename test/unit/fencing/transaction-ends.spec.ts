@@ -98,7 +98,7 @@ describe('A transaction of TypeORM', () => {
     ['open', 'BEGIN book_seat(1); END;'],
     ['rolled back', 'ROLLBACK'],
   ])('on Oracle is %s after `%s`', async (state, sql) => {
-    const runner = Object.assign(new Runner(), { dataSource: { options: { type: 'oracle' } } });
+    const runner = Object.assign(new Runner(), { dataSource: { driver: { options: { type: 'oracle' } } } });
     expect(await stateAfter(runner, () => runner.query(sql))).toBe(state);
   });
 
@@ -415,7 +415,7 @@ describe('A failed statement on MySQL', () => {
   it.each(errors)('leaves a transaction %s with the code %i, and reaches its caller', async (state, errno) => {
     const error = Object.assign(new Error('It fails.'), { errno });
     const runner = Object.assign(new FakeTransaction(), {
-      dataSource: { options: { type: 'mysql' } },
+      dataSource: { driver: { options: { type: 'mysql' } } },
       query: (_sql: string) => Promise.reject(error),
     });
     expect(await stateAfter(runner, () => expect(runner.query('UPDATE')).rejects.toBe(error))).toBe(state);
