@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto';
 import { checkNamespace } from '../../../common/lock-key.js';
-import type { NodeRequest, NodeVerb } from './lock-node.js';
+import { VERBS, type NodeRequest, type NodeVerb } from './lock-node.js';
 
 /*
  * Names of keys and channels in Redis:
@@ -117,31 +117,9 @@ export function handOffRoot(root: string): string {
   return `${root}turn:`;
 }
 
-/** How many names each request needs, in the order of `pushKeyNames`. */
-export const NAME_COUNTS: Record<NodeVerb, number> = {
-  acquire: 2,
-  raiseFence: 2,
-  renew: 2,
-  repair: 2,
-  transfer: 2,
-  ping: 2,
-  queue: 3,
-  leave: 3,
-  release: 2,
-  markDone: 5,
-  isDone: 5,
-  inspect: 5,
-  share: 7,
-  renewShared: 7,
-  unshare: 7,
-  undo: 7,
-  announceWriter: 5,
-  withdrawWriter: 5,
-};
-
 export function pushKeyNames(names: string[], key: string, verb: NodeVerb, root = ROOT, work = '', owner = ''): void {
   const lock = verb === 'ping' ? probeName(root) : lockName(key, root);
-  const count = NAME_COUNTS[verb];
+  const count = VERBS[verb].names.length;
   // Each name costs time, and half of all requests are releases, which need no fence.
   names.push(lock, verb === 'release' ? `${lock}:free` : `${lock}:fence`);
   if (count > 2) names.push(`${lock}:free`);

@@ -6,6 +6,20 @@ import { TICKET_INFIX } from '../../support/owner.js';
 import type { ServerClock } from '../../support/server-clock.js';
 import type { LogArchive, SharedLogs } from '../../support/shared-logs.js';
 
+/** What the script of a verb gets. lua.ts describes the variables. */
+interface Signature {
+  /** The variables for the names of its Redis keys, in the order of `pushKeyNames`. */
+  readonly names: readonly string[];
+  /** How many arguments it has in a batch: its owner, token, position in the queue or new owner, and secret. */
+  readonly argumentCount: number;
+}
+
+const LOCK = ['lock', 'fence'];
+const QUEUE = [...LOCK, 'queue'];
+const MARK = [...QUEUE, 'lastDone', 'mark'];
+const READER = [...QUEUE, 'writer', 'readers', 'group', 'subgroup'];
+const WRITER = [...QUEUE, 'writer', 'writers'];
+
 /**
  * The requests to a node.
  * - `acquire` takes a free key. `queue` also joins the queue of the key if it is taken, and `leave` leaves the queue.
@@ -19,25 +33,28 @@ import type { LogArchive, SharedLogs } from '../../support/shared-logs.js';
  *   `announceWriter` keeps new readers away for a while, because an exclusive attempt waits. `withdrawWriter` ends that.
  * - `inspect` reads a key. `ping` returns how long the quarantine still lasts.
  */
-export type NodeVerb =
-  | 'acquire'
-  | 'queue'
-  | 'leave'
-  | 'raiseFence'
-  | 'renew'
-  | 'repair'
-  | 'transfer'
-  | 'release'
-  | 'undo'
-  | 'markDone'
-  | 'isDone'
-  | 'share'
-  | 'renewShared'
-  | 'unshare'
-  | 'announceWriter'
-  | 'withdrawWriter'
-  | 'inspect'
-  | 'ping';
+export const VERBS = {
+  acquire: { names: LOCK, argumentCount: 2 },
+  queue: { names: QUEUE, argumentCount: 4 },
+  leave: { names: QUEUE, argumentCount: 1 },
+  raiseFence: { names: LOCK, argumentCount: 2 },
+  renew: { names: LOCK, argumentCount: 1 },
+  repair: { names: LOCK, argumentCount: 2 },
+  transfer: { names: LOCK, argumentCount: 3 },
+  release: { names: ['lock', 'queue'], argumentCount: 1 },
+  undo: { names: READER, argumentCount: 1 },
+  markDone: { names: MARK, argumentCount: 1 },
+  isDone: { names: MARK, argumentCount: 1 },
+  share: { names: READER, argumentCount: 4 },
+  renewShared: { names: READER, argumentCount: 1 },
+  unshare: { names: READER, argumentCount: 1 },
+  announceWriter: { names: WRITER, argumentCount: 1 },
+  withdrawWriter: { names: WRITER, argumentCount: 1 },
+  inspect: { names: [...QUEUE, 'lastDone', 'readers'], argumentCount: 1 },
+  ping: { names: LOCK, argumentCount: 1 },
+} satisfies Record<string, Signature>;
+
+export type NodeVerb = keyof typeof VERBS;
 
 export interface NodeRequest {
   readonly verb: NodeVerb;
@@ -52,7 +69,7 @@ export interface NodeRequest {
   readonly minToken: number;
   /** For a `queue` or `share`. Without a place, the attempt does not join the queue, but the release of the key is published. */
   readonly queuePlace?: QueuePlace;
-  /** For a `release`: publishes it, also if no refused attempt has asked for that. Only without a queue. */
+  /** For a `release`: publishes it, also if no refused attempt has asked for that. Only without a queue and a ttl. */
   readonly alwaysPublishes?: boolean;
   /** For a `transfer`. */
   readonly newOwner?: string;
@@ -211,10 +228,8 @@ export interface NodeLogs {
 /** One node that stores locks, or a simulated one. A request runs at any time after it was sent. */
 export interface LockNode extends PrimaryNode {
   readonly name: string;
-  /** The number of the database that has the locks. */
-  readonly database?: number;
-  /** What the client puts before each key. Clients with different prefixes don't see each other's locks. */
-  readonly keyPrefix?: string;
+  /** The name, and where on the server the locks are. Clients in different places don't see each other's locks. */
+  readonly place?: string;
   /** Compares the clock of this process with that of the node. */
   readonly clock?: ServerClock | undefined;
   /** Returns why the server can't store locks safely, such as a setting that lets it delete them. Undefined if it can. */

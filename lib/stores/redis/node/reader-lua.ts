@@ -10,9 +10,8 @@ const UNGROUPED_BYTES = 1024;
  *
  * A request copies each list that it changes, and a sorted set would need more rights. So further readers are in a tree
  * of short lists: the hash of an owner selects its `group`, and there its `subgroup`, which names it. Such a list is only
- * valid while the one above has the entry `*<last character of its name>:<number of readers> <last end>`. Instances that
- * know no groups take that for one reader, and keep the key for it. Groups and subgroups begin with a time before which
- * none of their entries expires.
+ * valid while the one above has the entry `*<last character of its name>:<number of readers> <last end>`. Groups and
+ * subgroups begin with a time before which none of their entries expires.
  */
 
 /**
@@ -98,8 +97,7 @@ export const COUNT_READERS = `
 /*
  * While an exclusive attempt waits for readers, `writer` contains the last token of the key. New readers are refused
  * until that changes, because the key was granted, or until `writer` expires. `writers` expires with it, and contains
- * `\n<process> <end>` for each process that waits, so that one can give up without the others. If `writer` lasts longer,
- * an instance that knows no `writers` has written it. Such instances are entered as `*`.
+ * `\n<process> <end>` for each process that waits, so that one can give up without the others.
  */
 
 /** Reads the waiting processes, without that of the owner, into `others`, and their last end into `endsAt`. */
@@ -107,10 +105,7 @@ export const FIND_OTHER_WRITERS = `
   local nowMs, process, lastToken = math.floor(now / 1000), string.match(owner, '^[^/]*'), redis.call('GET', fence) or ''
   local isAnnounced, others, endsAt = redis.call('GET', writer) == lastToken, '', 0
   if isAnnounced then
-    local listedMs = redis.call('PTTL', writers)
-    local leftMs = redis.call('PTTL', writer)
-    local unlisted = leftMs > listedMs and string.format('\\n* %.0f', nowMs + leftMs) or ''
-    others = string.gsub((redis.call('GET', writers) or '') .. unlisted, '\\n(%S*) (%d+)', function(other, ms)
+    others = string.gsub(redis.call('GET', writers) or '', '\\n(%S*) (%d+)', function(other, ms)
       if other == process or tonumber(ms) <= nowMs then return '' end
       endsAt = math.max(endsAt, tonumber(ms))
     end)

@@ -5,7 +5,12 @@ import { LockScripts } from '../../../../../lib/stores/redis/node/lock-scripts.j
 it('A batch publishes exactly the releases that ask for it', () => {
   const release: NodeRequest = { verb: 'release', key: 'a', owner: 'me', ttlMs: 0, minToken: 0 };
   const { args } = new LockScripts(0, 1000).buildBatchCall([release, { ...release, alwaysPublishes: true }, release]);
-  expect(args.filter((arg) => /release$/i.test(arg))).toEqual(['release', 'publishingRelease', 'release']);
+  expect(args.filter((arg) => /^(?:release|publishing)$/.test(arg))).toEqual([
+    'release',
+    'release',
+    'publishing',
+    'release',
+  ]);
 });
 
 it('A batch gives each request its own ttl, also if their fences expire at the same time', () => {
