@@ -1,14 +1,8 @@
 import { LockUnavailableError } from '../common/errors.js';
 import { failureBehind } from '../common/node-failure.js';
 import type { LockStore } from '../stores/lock-store.js';
-import type { CliArguments } from './usage.js';
 
 const NOTE = 'Redis pauses, because it may have lost data. This is what it has at present.';
-
-/** Whether the command `jobs` is asked to change something. */
-export function hasJobAction({ run, retry, resolve, forget, pause, resume }: CliArguments): boolean {
-  return run || retry || resolve || forget || pause || resume;
-}
 
 /**
  * Lets a completion marker that a paused Redis lacks count as missing. The store refuses that answer, so that no work

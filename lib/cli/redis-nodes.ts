@@ -5,7 +5,7 @@ import { toIoredisOptions } from '../stores/redis/ioredis-options.js';
 import { connectCluster } from '../stores/redis/node/connection.js';
 import { findTlsRequest } from '../stores/support/tls-request.js';
 import type { RedisNodeEntry, RedisNodeOptions } from '../stores/redis/redis-client.js';
-import { UsageError, type CliArguments } from './usage.js';
+import { toDuration, UsageError, type CliArguments } from './usage.js';
 
 const REDIS_PORT = 6379;
 const SENTINEL_PORT = 26_379;
@@ -14,7 +14,7 @@ const MIN_SOCKET_TIMEOUT_MS = 3000;
 /** Returns the URLs as `nodes`. With `--cluster` or `--sentinel`, they are one node, with the settings of the first URL. */
 export async function toRedisNodes(
   urls: readonly string[],
-  { cluster, sentinel, nodeTimeout = '1s' }: CliArguments,
+  { cluster, sentinel, 'node-timeout': nodeTimeout = '1s' }: CliArguments,
   sentinelPassword: string | undefined,
   log: (message: string) => void,
 ): Promise<readonly RedisNodeEntry[]> {
@@ -37,7 +37,7 @@ export async function toRedisNodes(
   if (cluster) {
     const tls = { checkServerIdentity: clusterIdentityCheck(servers.map(({ host }) => host)) };
     // Without this option, the client keeps a connection that the network has dropped.
-    const socketTimeout = Math.max(MIN_SOCKET_TIMEOUT_MS, 3 * toMs('nodeTimeout', nodeTimeout, 1));
+    const socketTimeout = Math.max(MIN_SOCKET_TIMEOUT_MS, 3 * toMs('nodeTimeout', toDuration(nodeTimeout), 1));
     return [await connectCluster(servers, { socketTimeout, ...login, ...(usesTls ? { tls } : {}) })];
   }
   const tls = usesTls ? { sentinelTLS: {}, enableTLSForSentinelMode: true } : {};

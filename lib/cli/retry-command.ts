@@ -6,10 +6,22 @@ import { describeKeyCondition, describeRange } from '../jobs/reporting/texts/inc
 import { describeNearestTime } from '../jobs/reporting/texts/refused-retries.js';
 import { isUnattended } from '../jobs/reporting/job-status.js';
 import type { LockManager } from '../manager/lock-manager.js';
-import { toDecision, type Outcome } from './job-action.js';
 import type { CliArguments } from './usage.js';
 import { hasOnlyUnknownTimes, outcomeOf } from '../jobs/record/past-runs.js';
 import { describeOmissions } from './answers/range-retries.js';
+
+/** What an action of an operator has done. */
+export interface Outcome {
+  readonly ok: boolean;
+  readonly message: string;
+  /** For `--resume`: the scheduled times in this range have had no run. */
+  readonly dropped?: { readonly from: Date; readonly until: Date } | undefined;
+}
+
+/** @param message is used if the job has had a run to act on */
+export function toDecision(ok: boolean, message: string): Outcome {
+  return { ok, message: ok ? message : 'This job has no failed, lost or missed run for its latest scheduled time.' };
+}
 
 export async function runNow(locks: LockManager, job: WatchedJob, evenIfPaused: boolean): Promise<Outcome> {
   const result = await locks.runJob(job.name, { evenIfPaused });
@@ -31,7 +43,7 @@ export async function runNow(locks: LockManager, job: WatchedJob, evenIfPaused: 
 export async function retryRun(
   locks: LockManager,
   job: WatchedJob,
-  { at, ifIncomplete }: Pick<CliArguments, 'at' | 'ifIncomplete'>,
+  { at, 'if-incomplete': ifIncomplete = false }: CliArguments,
   flags: string,
 ): Promise<Outcome> {
   const { name, givenUp, incomplete } = job;

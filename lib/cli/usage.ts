@@ -35,44 +35,29 @@ export const KUBERNETES = 'kubernetes';
 
 export type CommandName = 'ls' | 'status' | 'inspect' | 'release' | 'jobs' | 'run';
 
-export interface CliArguments {
+/** The options that are used as they are given, by their names in `OPTIONS`, and the arguments that are converted. */
+export interface CliArguments extends Readonly<Omit<Values, 'at' | 'replicas' | 'store'>> {
   readonly command: CommandName;
   /** The name of the job for `jobs`, if there is one. Empty for `ls` and `status`. */
   readonly key: string;
   readonly nodes: readonly string[];
   readonly store: 'redis' | 'postgres' | undefined;
-  readonly cluster: boolean;
-  readonly sentinel: string | undefined;
-  readonly fallback: boolean;
-  readonly namespace: string | undefined;
-  readonly leaseNamespace: string | undefined;
-  readonly json: boolean;
-  readonly yes: boolean;
-  readonly check: boolean;
-  readonly forget: boolean;
-  readonly run: boolean;
-  readonly evenIfPaused: boolean;
-  readonly retry: boolean;
-  readonly ifIncomplete: boolean;
+  /** What `jobs` is asked to change, if anything. */
+  readonly action: (typeof JOB_ACTIONS)[number] | undefined;
   /** For `--retry`: the scheduled time. */
   readonly at: Date | undefined;
   /** The last time, if `--at` has a range. */
   readonly until: Date | undefined;
-  readonly resolve: boolean;
-  readonly pause: boolean;
-  readonly resume: boolean;
-  readonly prefix: string | undefined;
-  readonly nodeTimeout: Duration | undefined;
   /** For `run`. */
   readonly lockOptions: LockOptions;
-  readonly grace: Duration | undefined;
-  readonly quarantine: Duration | undefined;
-  readonly allowEviction: boolean;
   readonly replicas: number | undefined;
-  readonly passCredentials: boolean;
   /** For `run`: the command and its arguments after `--`. */
   readonly program: readonly string[];
 }
+
+type Values = ReturnType<typeof parse>['values'];
+
+const JOB_ACTIONS = ['run', 'retry', 'resolve', 'forget', 'pause', 'resume'] as const;
 
 const STRING = { type: 'string' } as const;
 const FLAG = { type: 'boolean' } as const;
@@ -163,12 +148,10 @@ export function parseArguments(args: readonly string[]): CliArguments | undefine
   const [key = '', ...more] = operands;
   if (command === 'ls' && operands.length > 0) throw new UsageError('ls takes no key; use --prefix');
   if (command === 'status' && operands.length > 0) throw new UsageError('status takes no key');
-  const jobActions = [values.run, values.retry, values.resolve, values.forget, values.pause, values.resume].filter(
-    Boolean,
-  ).length;
-  if (jobActions > 1)
+  const [action, ...otherActions] = JOB_ACTIONS.filter((name) => values[name]);
+  if (otherActions.length > 0)
     throw new UsageError('give only one of --run, --retry, --resolve, --forget, --pause and --resume');
-  if (values.check && jobActions > 0) throw new UsageError('--check only reads jobs, so give it without an action');
+  if (values.check && action) throw new UsageError('--check only reads jobs, so give it without an action');
   if (values.at !== undefined && !values.retry && !values.resolve)
     throw new UsageError('--at requires --retry or --resolve');
   if (values['if-incomplete'] && !(values.retry && values.at !== undefined))
@@ -183,7 +166,7 @@ export function parseArguments(args: readonly string[]): CliArguments | undefine
   if (until && values.retry && !values['if-incomplete'])
     throw new UsageError('add --if-incomplete to retry a range, or give --at one time');
   if (further.length > 0 || (until && until < at!)) throw new UsageError('give a range as --at <first>/<last>');
-  if (command === 'jobs' && (more.length > 0 || (jobActions > 0 && key === ''))) {
+  if (command === 'jobs' && (more.length > 0 || (action && key === ''))) {
     throw new UsageError('give the name of one job');
   }
   if (COMMANDS_WITH_KEY.includes(command) && (key === '' || more.length > 0)) {
@@ -197,36 +180,16 @@ export function parseArguments(args: readonly string[]): CliArguments | undefine
   }
   if (command === 'run' && program.length === 0) throw new UsageError('add the command to run after --');
   return {
+    ...values,
     command,
     key,
     nodes: values.node ?? [],
     store: storeOf(values),
-    cluster: values.cluster ?? false,
-    sentinel: values.sentinel,
-    fallback: values.fallback ?? false,
-    namespace: values.namespace,
-    leaseNamespace: values['lease-namespace'],
-    json: values.json ?? false,
-    yes: values.yes ?? false,
-    check: values.check ?? false,
-    run: values.run ?? false,
-    evenIfPaused: values['even-if-paused'] ?? false,
-    retry: values.retry ?? false,
-    ifIncomplete: values['if-incomplete'] ?? false,
+    action,
     at,
     until,
-    resolve: values.resolve ?? false,
-    forget: values.forget ?? false,
-    pause: values.pause ?? false,
-    resume: values.resume ?? false,
-    prefix: values.prefix,
-    nodeTimeout: duration(values['node-timeout']),
     lockOptions: lockOptionsOf(values),
-    grace: duration(values.grace),
-    quarantine: duration(values.quarantine),
     replicas: values.replicas === undefined ? undefined : Number(values.replicas),
-    allowEviction: values['allow-eviction'] ?? false,
-    passCredentials: values['pass-credentials'] ?? false,
     program,
   };
 }
@@ -262,13 +225,7 @@ function adviseOnMinus(problem: string, args: readonly string[]): string {
   return `. If the key begins with -, write ${command} [options] -- <key>${command === 'run' ? ' -- <command>' : ''}`;
 }
 
-function storeOf({
-  store,
-  cluster,
-  sentinel,
-  fallback,
-  node,
-}: ReturnType<typeof parse>['values']): CliArguments['store'] {
+function storeOf({ store, cluster, sentinel, fallback, node }: Values): CliArguments['store'] {
   if (store !== undefined && store !== 'redis' && store !== 'postgres')
     throw new UsageError('--store is redis or postgres');
   if (sentinel === '') throw new UsageError('--sentinel takes the name of the primary');
@@ -283,7 +240,7 @@ function storeOf({
 
 function lockOptionsOf(values: object): LockOptions {
   const given = [...LOCK_FLAGS].filter(([flag]) => flag in values);
-  return Object.fromEntries(given.map(([flag, name]) => [name, duration(Reflect.get(values, flag) as string)]));
+  return Object.fromEntries(given.map(([flag, name]) => [name, toDuration(Reflect.get(values, flag) as string)]));
 }
 
 function toTime(text: string): Date {
@@ -294,6 +251,7 @@ function toTime(text: string): Date {
   );
 }
 
-function duration(text: string | undefined): Duration | undefined {
-  return text !== undefined && SECONDS.test(text) ? Number(text) : text;
+/** On the command line, a number of seconds is text. */
+export function toDuration(text: string): Duration {
+  return SECONDS.test(text) ? Number(text) : text;
 }

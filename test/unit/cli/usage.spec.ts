@@ -23,10 +23,11 @@ describe('parseArguments', () => {
       json: true,
       nodes: ['redis://a', 'redis://b'],
     });
-    expect(parse('inspect job:a')).toMatchObject({ command: 'inspect', key: 'job:a', json: false });
+    expect(parse('inspect job:a')).toMatchObject({ command: 'inspect', key: 'job:a' });
+    expect(parse('inspect job:a')).not.toHaveProperty('json');
     expect(parse('release job:a -y --fallback')).toMatchObject({ command: 'release', yes: true, fallback: true });
-    expect(parse('jobs')).toMatchObject({ command: 'jobs', key: '', json: false, forget: false });
-    expect(parse('jobs Jobs.report --forget')).toMatchObject({ key: 'Jobs.report', forget: true });
+    expect(parse('jobs')).toMatchObject({ command: 'jobs', key: '', action: undefined });
+    expect(parse('jobs Jobs.report --forget')).toMatchObject({ key: 'Jobs.report', action: 'forget' });
     expect(parse('run job:a --ttl 30 --wait 10s --min-hold .5 -- tool --ttl 5 -- x')).toMatchObject({
       command: 'run',
       key: 'job:a',
@@ -36,8 +37,8 @@ describe('parseArguments', () => {
   });
 
   it('accepts a Redis that evicts keys only on request', () => {
-    expect(parse('run a -- tool')).toMatchObject({ allowEviction: false });
-    expect(parse('run a --allow-eviction -- tool')).toMatchObject({ allowEviction: true });
+    expect(parse('run a -- tool')).not.toHaveProperty('allow-eviction');
+    expect(parse('run a --allow-eviction -- tool')).toMatchObject({ 'allow-eviction': true });
   });
 
   it('passes the arguments after -- to the command', () => {
@@ -47,7 +48,7 @@ describe('parseArguments', () => {
   it('takes a key that begins with a minus after --', () => {
     expect(parse('inspect -- --help')).toMatchObject({ command: 'inspect', key: '--help' });
     expect(parse('release --yes -- -100')).toMatchObject({ key: '-100', yes: true });
-    expect(parse('jobs --pause -- -nightly')).toMatchObject({ key: '-nightly', pause: true });
+    expect(parse('jobs --pause -- -nightly')).toMatchObject({ key: '-nightly', action: 'pause' });
     expect(parse('ls --prefix=-100')).toMatchObject({ prefix: '-100' });
     expect(parse('run --ttl 5 -- -100 -- tool -- x')).toMatchObject({ key: '-100', program: ['tool', '--', 'x'] });
     expect(parse('run a -- tool -- x')).toMatchObject({ key: 'a', program: ['tool', '--', 'x'] });
