@@ -71,15 +71,7 @@ export class ManualRuntime implements Runtime {
   }
 
   /**
-   * Simulates a suspended machine: only the wall clock advances by `ms`, so timers run later.
-   * @internal
-   */
-  suspend(ms: number): void {
-    this.#wall += ms;
-  }
-
-  /**
-   * Sets the wall clock forward by `ms`, or back with a negative number.
+   * Sets the wall clock forward by `ms`, as after a suspended machine, or back with a negative number.
    * @internal
    */
   skewWall(ms: number): void {

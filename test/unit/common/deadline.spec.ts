@@ -19,7 +19,7 @@ describe('Deadline', () => {
 
   it('includes the time of a suspended machine', () => {
     const { runtime, deadline } = deadlineOf(1000);
-    runtime.suspend(900);
+    runtime.skewWall(900);
     expect(deadline.remaining).toBe(100);
     runtime.pause(50);
     expect(deadline.remaining).toBe(50);

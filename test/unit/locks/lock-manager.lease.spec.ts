@@ -68,9 +68,9 @@ describe('A lease', () => {
   it('includes the time for which the machine was suspended', async () => {
     const { runtime, locks } = manualLocks();
     const lock = await locks.acquire('a');
-    runtime.suspend(20_000);
+    runtime.skewWall(20_000);
     expect(lock.remaining).toBe(LEASE_MS - 20_000);
-    runtime.suspend(LEASE_MS - 20_000);
+    runtime.skewWall(LEASE_MS - 20_000);
     expect(lock.held).toBe(false);
   });
 
@@ -78,7 +78,7 @@ describe('A lease', () => {
     const { runtime, locks } = manualLocks();
     const { signal } = await locks.acquire('a', UNRENEWED);
     await runtime.advance(5000);
-    runtime.suspend(LEASE_MS - 5000);
+    runtime.skewWall(LEASE_MS - 5000);
     await runtime.advance(1000);
     expect(signal.aborted).toBe(true);
   });
@@ -86,7 +86,7 @@ describe('A lease', () => {
   it('is renewed within a second after a suspension that was shorter than the lease', async () => {
     const { runtime, store, locks } = manualLocks();
     const lock = await locks.acquire('a');
-    runtime.suspend(20_000);
+    runtime.skewWall(20_000);
     await runtime.advance(1000);
     expect(store.calls.renew).toBe(1);
     expect(lock.remaining).toBe(LEASE_MS);
@@ -95,7 +95,7 @@ describe('A lease', () => {
   it('is not renewed if it expired while the machine was suspended', async () => {
     const { runtime, store, locks } = manualLocks();
     const lock = await locks.acquire('a');
-    runtime.suspend(60_000);
+    runtime.skewWall(60_000);
     await runtime.advance(20_000);
     expect(lock.signal.aborted).toBe(true);
     expect(store.calls.renew).toBe(0);

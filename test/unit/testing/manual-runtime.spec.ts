@@ -77,7 +77,7 @@ describe('ManualRuntime', () => {
 
   it('changes only the wall clock for a suspension or a clock that is set', async () => {
     const runtime = new ManualRuntime(1000);
-    runtime.suspend(50);
+    runtime.skewWall(50);
     expect([runtime.clock.monotonic(), runtime.clock.wall()]).toEqual([0, 1050]);
     runtime.skewWall(-200);
     expect([runtime.clock.monotonic(), runtime.clock.wall()]).toEqual([0, 850]);

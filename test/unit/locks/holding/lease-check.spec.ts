@@ -107,7 +107,7 @@ describe('Work whose lease is stale', () => {
 
   it('is judged by the wall clock too', async () => {
     const { runtime, leases, callBehindBlock } = setUp();
-    callBehindBlock(0, {}, () => runtime.suspend(25_000));
+    callBehindBlock(0, {}, () => runtime.skewWall(25_000));
     await runtime.advance(0);
     expect(leases).toEqual([29_698]);
   });

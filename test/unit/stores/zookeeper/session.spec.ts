@@ -126,7 +126,7 @@ describe('A session of ZooKeeper', () => {
     expect([losses, session.id]).toEqual([[TIMEOUT_MS / 2], 2n]);
   });
 
-  it.each(['pause', 'suspend'] as const)('has no time left after a long %s, before any timer runs', async (fault) => {
+  it.each(['pause', 'skewWall'] as const)('has no time left after a long %s, before any timer runs', async (fault) => {
     const { runtime, session, losses } = await open();
     runtime[fault](TIMEOUT_MS);
     expect(session.remainingMs).toBe(0);
