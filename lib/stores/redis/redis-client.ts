@@ -1,3 +1,5 @@
+import { hasMethods } from '../../common/has-methods.js';
+
 /** The methods that the store uses of an ioredis or iovalkey client, also for Sentinel or Cluster, of any version. */
 export interface RedisClient {
   readonly status: string;
@@ -52,20 +54,16 @@ export interface NodeRedisClient {
 export type RedisNodeEntry = string | URL | RedisNodeOptions | RedisClient | NodeRedisClient;
 
 export function isRedisClient(entry: RedisNodeEntry): entry is RedisClient {
-  return hasMethod(entry, 'evalsha');
+  return hasMethods(entry, 'evalsha');
 }
 
 /** Whether it is a client of node-redis, of any version and kind. */
 export function isNodeRedisClient(entry: RedisNodeEntry): entry is NodeRedisClient {
-  return hasMethod(entry, 'sendCommand') && !isRedisClient(entry);
+  return hasMethods(entry, 'sendCommand') && !isRedisClient(entry);
 }
 
 export function isClusterClient(entry: RedisNodeEntry): entry is RedisClient | NodeRedisClient {
   return isNodeRedisClient(entry) ? 'masters' in entry : isRedisClient(entry) && entry.isCluster === true;
-}
-
-function hasMethod(entry: RedisNodeEntry, name: string): boolean {
-  return typeof entry === 'object' && entry !== null && typeof (entry as RedisNodeOptions)[name] === 'function';
 }
 
 /** One server behind a client: a single Redis, or a primary of a Cluster. */

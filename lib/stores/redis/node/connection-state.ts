@@ -2,7 +2,6 @@ import { BlockRetries } from '../../../common/block-retries.js';
 import { isPermanentFailure, withBlock, type Failure } from '../../../common/failure.js';
 import { withTimeout } from '../../../common/promises.js';
 import type { Timers } from '../../../common/runtime.js';
-import { ServerTimeout } from '../../../common/server-timeout.js';
 import { Reachability } from '../../support/reachability.js';
 import type { RedisClient } from '../redis-client.js';
 import { ClusterProbe, findRefusal, findStartupProblem, inTime } from './connection-problems.js';
@@ -141,18 +140,14 @@ export class ConnectionState {
   }
 
   /** Resolves with true when the client is ready, or with false after `limitMs`. */
-  whenReady(limitMs: number): Promise<boolean> {
+  async whenReady(limitMs: number): Promise<boolean> {
     // A client in monitor mode was ready before, and never is again.
-    if (this.isConnected || this.client.status === 'monitoring') return Promise.resolve(this.isConnected);
-    return new Promise((resolve) => {
-      const settle = (): void => {
-        timeout.cancel();
-        this.client.off('ready', settle);
-        resolve(this.isConnected);
-      };
-      const timeout = new ServerTimeout(this.timers, limitMs, settle);
-      this.client.on('ready', settle);
-    });
+    if (this.isConnected || this.client.status === 'monitoring') return this.isConnected;
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.client.on('ready', resolve);
+    await withTimeout(promise, limitMs, this.timers).catch(() => undefined);
+    this.client.off('ready', resolve);
+    return this.isConnected;
   }
 
   requestTimedOut({ reason } = NOT_ANSWERING): void {

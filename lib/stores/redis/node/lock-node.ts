@@ -220,7 +220,6 @@ export interface BatchRenewalHandler extends Pick<ReplyHandler, 'onFailure'> {
 
 /** The logs on one node. All methods reject if it does not answer. */
 export interface NodeLogs {
-  append(log: string, entry: string, keepForMs: number): Promise<void>;
   read(names?: readonly string[]): Promise<SharedLogs>;
   readonly archive: LogArchive;
 }

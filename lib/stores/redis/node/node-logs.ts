@@ -156,7 +156,6 @@ export function createNodeLogs(
     return new Map(pages.flatMap(({ logs }) => logs));
   };
   return {
-    append: (log, entry, keepForMs) => replace(log, [], [entry], keepForMs),
     read: (names) => (names ? readNamed(names) : readAll()),
     archive: { replace, ...createNodeArchive(run, root) },
   };

@@ -12,6 +12,8 @@ import { serverAt } from './cluster-slots.js';
 import { tooFewReplicas, WaitConnection, type WaitingClient, type Write } from './wait-connection.js';
 
 export interface PrimarySettings {
+  /** The name of the node. */
+  readonly name: string;
   /** How many replicas must acknowledge a write. 0 without the option. */
   readonly replicas: number;
   /** How long they may take. */
@@ -19,6 +21,9 @@ export interface PrimarySettings {
   /** Whether the lock module opened the client, and so may reconnect it. */
   readonly own: boolean;
   readonly root: string;
+  readonly log: (message: string) => void;
+  /** Gets the warning that the option is too low, after each check. */
+  readonly logOnce: (message: string) => void;
   /** Gets what is wrong with the node, as the rest of a sentence that begins with its name. */
   readonly warn: (problem: string) => void;
 }

@@ -460,7 +460,7 @@ describe('The logs of a node', () => {
   type Use = (logs: RedisNode['logs']) => Promise<unknown>;
 
   it.each<[string, unknown, Use]>([
-    ['append', 'QUEUED', (logs) => logs.append('job', 'entry', 1000)],
+    ['archive.replace', 'QUEUED', (logs) => logs.archive.replace('job', [], ['entry'], 1000)],
     ['read', 'QUEUED', (logs) => logs.read()],
     ['read', ['5', '0', ''], (logs) => logs.read(['job'])],
     ['archive.add', 'QUEUED', (logs) => logs.archive.add('job', ['1 entry'], 1000)],
