@@ -1,5 +1,6 @@
 import { logOnce } from '../../common/log-once.js';
 import { summaryOf } from '../../common/redact.js';
+import { routeWasRefused } from '../errors/started-responses.js';
 import { isServerSentEvents } from '../internals/handler-metadata.js';
 import type { LockedMethod } from '../locked-method.js';
 import type { HttpResponse } from './http-response.js';
@@ -20,7 +21,7 @@ const warnOnce = logOnce(logger.warn);
 
 /** For a call that didn't get its lock, although its caller still waited for it. */
 export function reportDroppedCall(call: RouteCall, response: HttpResponse, error: unknown): void {
-  response.handlerWasRefused();
+  routeWasRefused(response.raw, response.isSentByHandler);
   const state = response.clientState;
   if (state === 'accepting' || state === 'accepted') {
     logger.error(

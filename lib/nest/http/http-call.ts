@@ -4,11 +4,14 @@ import { formatDuration } from '../../common/format-duration.js';
 import { systemRuntime } from '../../common/runtime.js';
 import { leaveUndone } from '../../locks/holding/held-lock.js';
 import type { Lock } from '../../locks/lock.js';
+import { markAsSkipped } from '../internals/event-streams.js';
 import { isServerSentEvents } from '../internals/handler-metadata.js';
 import { type HttpResponse } from './http-response.js';
 import { logger } from '../call-logger.js';
 
 import type { MethodCall } from '../calls/method-call.js';
+import { markAsEndless } from './request-unit.js';
+import { destroyResponse, onResponseStart } from './response-events.js';
 import { refuseReturnedHandler } from './returned-handlers.js';
 import { StreamedResult } from './streamed-result.js';
 
@@ -38,8 +41,8 @@ export function callForRequest(call: MethodCall, response: HttpResponse): Promis
       }
     };
     const onSkip = (): void => {
-      if (isServerSentEvents(call.handler)) response.skipEvents();
-      else response.endSkipped();
+      if (isServerSentEvents(call.handler)) markAsSkipped(response.raw);
+      else if (response.isSentByHandler) response.raw.end();
     };
     const locked: Promise<unknown> = call.withLock(handle, undefined, onSkip);
     locked.then(resolve, reject);
@@ -65,11 +68,11 @@ export function limitResponse(call: MethodCall, response: HttpResponse, lock: Lo
   const { streamTimeout: streamTimeoutMs } = call.method;
   const removeLossListener = call.onLoss(lock, () => {
     // The signal also aborts if an interceptor cancels the work, and its answer must still reach the client.
-    if (lock.loss) response.destroy();
+    if (lock.loss) destroyResponse(response.raw);
   });
   // `streamTimeout` doesn't apply to event streams, which may stay open.
   if (isServerSentEvents(call.handler)) {
-    response.markAsEndless();
+    markAsEndless(response.raw);
     return removeLossListener;
   }
   // Timers run outside of all requests, but the warning belongs to this one.
@@ -78,11 +81,11 @@ export function limitResponse(call: MethodCall, response: HttpResponse, lock: Lo
       `The response of ${call.name} was not sent within ${formatDuration(streamTimeoutMs)}, so its connection was closed and its lock released. ` +
         'If clients need more time, raise `streamTimeout` of @WithLock.',
     );
-    response.destroy();
+    destroyResponse(response.raw);
   });
   // The client isn't slow while the handler works before or after its response.
   let stopTimer: (() => void) | undefined;
-  const removeStartListener = response.onStart(() => {
+  const removeStartListener = onResponseStart(response.raw, () => {
     stopTimer = systemRuntime.timers.start(onTimeout, streamTimeoutMs);
   });
   const removeTimeout = (): void => {

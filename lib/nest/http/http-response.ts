@@ -4,15 +4,13 @@ import type { Server, ServerResponse } from 'node:http';
 import { isObservable } from 'rxjs';
 import { queueMicrotask } from '../../common/runtime.js';
 import type { LockManager } from '../../manager/lock-manager.js';
-import { AnsweredException, routeWasRefused } from '../errors/started-responses.js';
-import { markAsSkipped } from '../internals/event-streams.js';
+import { AnsweredException } from '../errors/started-responses.js';
+import type { RouteParameters } from '../internals/route-parameters.js';
 import { sentStatusOf } from '../internals/sent-status.js';
 import { FIRST_ERROR_STATUS } from './handler-status.js';
-import { InterceptorChain } from './interceptor-chain.js';
-import { markAsEndless } from './request-unit.js';
-import { destroyResponse, onResponseEnd, onResponseStart } from './response-events.js';
+import { onResponseEnd } from './response-events.js';
 import { isStream } from './streams.js';
-import { WorkOutcome, type ResponseParameters } from './work-outcome.js';
+import { WorkOutcome } from './work-outcome.js';
 
 /** Not an official status. Access logs show it for a client that has disconnected. */
 const CLIENT_CLOSED_REQUEST = 499;
@@ -41,27 +39,27 @@ export class HttpResponse {
 
   /** @param fastifyReply the object that Fastify has around the response */
   constructor(
-    private readonly response: ServerResponse,
+    readonly raw: ServerResponse,
     fastifyReply: object | undefined,
-    parameters: ResponseParameters,
+    parameters: RouteParameters,
   ) {
     this.isSentByHandler = parameters.isSentByHandler;
-    this.outcome = new WorkOutcome(response, fastifyReply, parameters);
+    this.outcome = new WorkOutcome(raw, fastifyReply, parameters);
   }
 
   /** Whether the body is still being sent after the handler has returned `result`. */
   isStreamed(result: unknown): boolean {
     if (!this.isSentByHandler) return isStream(result) || isObservable(result);
-    return !this.response.writableEnded && !this.outcome.isAnswerReplaced;
+    return !this.raw.writableEnded && !this.outcome.isAnswerReplaced;
   }
 
   /** Whether the client may have received a part of the response. */
   get hasStarted(): boolean {
-    return this.response.headersSent;
+    return this.raw.headersSent;
   }
 
   get clientState(): ClientState {
-    const isWhole = this.response.writableEnded && !this.#hasClientLeft;
+    const isWhole = this.raw.writableEnded && !this.#hasClientLeft;
     if (this.hasStarted && this.#promisesWork) return isWhole ? 'accepted' : 'accepting';
     if (!isWhole) return this.#hasClientLeft ? 'cut off' : 'pending';
     return this.sentStatus < FIRST_ERROR_STATUS ? 'dismissed' : 'error';
@@ -69,40 +67,23 @@ export class HttpResponse {
 
   /** A client that gets a success for a change doesn't ask again. For a read, it can be a substitute from a cache. */
   get #promisesWork(): boolean {
-    const { method } = this.response.req;
+    const { method } = this.raw.req;
     const isRead = method === 'GET' || method === 'HEAD';
     return isRead ? this.sentStatus === ACCEPTED : this.sentStatus < FIRST_REDIRECT_STATUS;
   }
 
   /** It can differ from `statusCode`, which Nest also sets after other code has answered. */
   get sentStatus(): number {
-    return sentStatusOf(this.response);
-  }
-
-  /** Undefined if the route has none. */
-  get interceptors(): InterceptorChain | undefined {
-    return InterceptorChain.of(this.response);
-  }
-
-  get isDisconnected(): boolean {
-    return this.response.destroyed || this.response.req.socket?.destroyed;
-  }
-
-  markAsEndless(): void {
-    markAsEndless(this.response);
+    return sentStatusOf(this.raw);
   }
 
   /** Whether `handlerRuns` was called for any call of this request. */
   get hasHandlerRun(): boolean {
-    return handledResponses.has(this.response);
+    return handledResponses.has(this.raw);
   }
 
   handlerRuns(): void {
-    handledResponses.add(this.response);
-  }
-
-  handlerWasRefused(): void {
-    routeWasRefused(this.response, this.isSentByHandler);
+    handledResponses.add(this.raw);
   }
 
   /** Resolves when the response has been sent or has failed, or the client has disconnected. */
@@ -133,29 +114,9 @@ export class HttpResponse {
     return { onMustWait, stop };
   }
 
-  /** Sends an empty response if the handler would have sent it, but doesn't run. Otherwise Nest sends it. */
-  endSkipped(): void {
-    if (this.isSentByHandler) this.response.end();
-  }
-
-  /** Makes the event stream of a handler that doesn't run empty. */
-  skipEvents(): void {
-    markAsSkipped(this.response);
-  }
-
-  /** Closes the connection, so that the client sees that the body is incomplete. */
-  destroy(): void {
-    destroyResponse(this.response);
-  }
-
-  /** Calls `listener` once, immediately if the response has started already. Returns a function that removes it. */
-  onStart(listener: () => void): () => void {
-    return onResponseStart(this.response, listener);
-  }
-
   /** Calls `listener` once, immediately if the response has ended already. Returns a function that removes it. */
   onEnd(listener: () => void): () => void {
-    return onResponseEnd(this.response, (isCutOff) => {
+    return onResponseEnd(this.raw, (isCutOff) => {
       // Nest and other code call `end()` after a disconnect, which answers nobody.
       this.#hasClientLeft ||= isCutOff;
       listener();

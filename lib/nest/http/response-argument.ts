@@ -1,6 +1,6 @@
 import { type Type } from '@nestjs/common';
 import type { ServerResponse } from 'node:http';
-import { readRouteParameters } from '../internals/route-parameters.js';
+import { readRouteParameters, type RouteParameters } from '../internals/route-parameters.js';
 import type { ArgumentFactory } from '../internals/locked-routes.js';
 import { HttpResponse } from './http-response.js';
 import { isCopiedPlaceholder, Placeholder } from './response-placeholder.js';
@@ -19,30 +19,27 @@ export interface CallArguments {
  * Others get a placeholder as their last argument, because the async context doesn't survive each decorator.
  */
 export class ResponseArgument {
-  #index: number | undefined;
-  #nextIndex: number | undefined;
-  #isAdded = false;
-  #isSentByHandler = false;
+  /** Undefined unless the method handles a route. */
+  #route: RouteParameters | undefined;
 
   /** Reads the parameters of a route handler. Returns a function that creates its placeholder, if it has no `@Res()`. */
   locate(controller: Type, name: string | symbol, wrapper: object): ArgumentFactory | undefined {
-    const { responseIndex, nextIndex, isPassthrough, count } = readRouteParameters(controller, name);
-    this.#isSentByHandler = (responseIndex ?? nextIndex) !== undefined && !isPassthrough;
-    this.#nextIndex = nextIndex;
-    this.#isAdded = responseIndex === undefined;
-    this.#index = responseIndex ?? count;
-    if (!this.#isAdded) return undefined;
+    this.#route = readRouteParameters(controller, name);
+    if (this.#route.responseIndex !== undefined) return undefined;
     return (response, handler) => new Placeholder(response, handler !== wrapper);
   }
 
   /** @param reserved the parameters that the lock fills */
   takeFrom(args: unknown[], reserved: readonly { readonly index: number }[] | undefined): CallArguments {
-    if (this.#index === undefined) return { args, keyArgs: args, response: undefined };
+    const route = this.#route;
+    if (!route) return { args, keyArgs: args, response: undefined };
+    const { responseIndex, count } = route;
     // A decorator can have moved the placeholder.
     let position = args.findIndex((argument) => argument instanceof Placeholder);
-    if (position < 0 && this.#isAdded && isCopiedPlaceholder(args[this.#index])) position = this.#index;
+    if (position < 0 && responseIndex === undefined && isCopiedPlaceholder(args[count])) position = count;
     if (position < 0) {
-      return { args, keyArgs: args, response: this.#isAdded ? undefined : this.#toResponse(args[this.#index]) };
+      const response = responseIndex === undefined ? undefined : toResponse(args[responseIndex], route);
+      return { args, keyArgs: args, response };
     }
     const keyArgs = args.slice(0, position);
     const remaining = [...keyArgs];
@@ -50,22 +47,15 @@ export class ResponseArgument {
       while (reserved?.some(({ index }) => index === remaining.length)) remaining.push(undefined);
       remaining.push(appended);
     }
-    return {
-      args: remaining,
-      keyArgs,
-      response: this.#toResponse(Placeholder.responseOf(args[position] as Placeholder)),
-    };
+    const response = toResponse(Placeholder.responseOf(args[position] as Placeholder), route);
+    return { args: remaining, keyArgs, response };
   }
+}
 
-  #toResponse(value: unknown): HttpResponse | undefined {
-    const argument = value as { readonly raw?: unknown } | undefined;
-    // Fastify's response has the response of Node.js in `raw`.
-    const response = (argument?.raw ?? argument) as ServerResponse | undefined;
-    if (typeof response?.writableEnded !== 'boolean' || !response.req) return undefined;
-    return new HttpResponse(response, argument?.raw ? argument : undefined, {
-      isSentByHandler: this.#isSentByHandler,
-      isKnownToHandler: !this.#isAdded,
-      nextIndex: this.#nextIndex,
-    });
-  }
+function toResponse(value: unknown, route: RouteParameters): HttpResponse | undefined {
+  const argument = value as { readonly raw?: unknown } | undefined;
+  // Fastify's response has the response of Node.js in `raw`.
+  const response = (argument?.raw ?? argument) as ServerResponse | undefined;
+  if (typeof response?.writableEnded !== 'boolean' || !response.req) return undefined;
+  return new HttpResponse(response, argument?.raw ? argument : undefined, route);
 }

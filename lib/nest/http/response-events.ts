@@ -61,6 +61,7 @@ function removeListener(response: ServerResponse, event: string, listener: () =>
   response['off' in (response as object) ? 'off' : 'removeListener'](event, listener);
 }
 
+/** Closes the connection, so that the client sees that the body is incomplete. */
 export function destroyResponse(response: ServerResponse): void {
   response.destroy();
   if (!hasRealSocket(response)) response.emit('close');

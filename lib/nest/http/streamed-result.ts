@@ -105,7 +105,8 @@ export class StreamedResult {
   #forwardEvents(events: Observable<unknown>, subscriber: Subscriber<unknown>): Subscription {
     if (!this.call.method.workNameOf) return events.subscribe(subscriber);
     const onLastEvent = (): void => {
-      if (!this.call.response!.isDisconnected) this.#sentEvents = 'all';
+      const { raw } = this.call.response!;
+      if (!raw.destroyed && !raw.req.socket?.destroyed) this.#sentEvents = 'all';
     };
     const caller = toSafeObserver(subscriber);
     return events.subscribe({

@@ -1,16 +1,8 @@
 import type { ServerResponse } from 'node:http';
+import type { RouteParameters } from '../internals/route-parameters.js';
 import { HandlerAnswer, isRedirect } from './handler-answer.js';
 import { FIRST_ERROR_STATUS, HandlerStatus } from './handler-status.js';
 import { isWebResponse } from './streams.js';
-
-/** What the parameters of a route handler let it do with its response. */
-export interface ResponseParameters {
-  readonly isSentByHandler: boolean;
-  /** Whether the handler has the response as a parameter, and so can set its status. */
-  readonly isKnownToHandler: boolean;
-  /** The position of `@Next()`. */
-  readonly nextIndex: number | undefined;
-}
 
 /**
  * Whether the work of a route handler has succeeded, so that `once` may mark it as done. That is independent of what
@@ -24,7 +16,7 @@ export class WorkOutcome {
   constructor(
     private readonly response: ServerResponse,
     private readonly fastifyReply: object | undefined,
-    private readonly parameters: ResponseParameters,
+    private readonly parameters: RouteParameters,
   ) {}
 
   /**
@@ -33,19 +25,19 @@ export class WorkOutcome {
    */
   watchHandler(args: unknown[], handler: () => Promise<unknown>): Promise<unknown> {
     if (this.parameters.isSentByHandler) this.#watchAnswer(args);
-    if (!this.parameters.isKnownToHandler) return handler();
+    if (!this.#isKnownToHandler) return handler();
     this.#handlerStatus = new HandlerStatus(this.response);
     return this.#handlerStatus.watch(handler);
   }
 
   #watchAnswer(args: unknown[]): void {
-    const { isKnownToHandler, nextIndex } = this.parameters;
+    const { nextIndex } = this.parameters;
     const answer = new HandlerAnswer(() => this.#handlerStatus?.isOtherCode === true);
     this.#answer = answer;
     if (nextIndex !== undefined && typeof args[nextIndex] === 'function') {
       args[nextIndex] = answer.watchNext(args[nextIndex] as () => unknown);
     }
-    if (!isKnownToHandler) return;
+    if (!this.#isKnownToHandler) return;
     if (this.fastifyReply) answer.watchFastifyReply(this.fastifyReply);
     else answer.watchResponse(this.response);
   }
@@ -60,13 +52,13 @@ export class WorkOutcome {
    * interceptor can answer in its place, for example after a timeout, which says nothing about the work.
    */
   hasHandlerFailed(result: unknown): boolean {
-    const { isSentByHandler, isKnownToHandler } = this.parameters;
+    const { isSentByHandler } = this.parameters;
     if (this.#answer?.isError) return true;
     // Fastify treats a returned error like a thrown one. Express sends it as data.
     if (this.fastifyReply && !isSentByHandler && result instanceof Error) return !isRedirect(result);
     if (isWebResponse(result)) return result.status >= FIRST_ERROR_STATUS;
     // The handler has left the answer to Nest, and no other code has sent one.
-    if (!isSentByHandler && !this.response.headersSent) return isKnownToHandler && this.#hasErrorStatus;
+    if (!isSentByHandler && !this.response.headersSent) return this.#isKnownToHandler && this.#hasErrorStatus;
     const status = this.#handlerStatus?.statusIfReplaced;
     return status === undefined ? isSentByHandler && this.#hasErrorStatus : status >= FIRST_ERROR_STATUS;
   }
@@ -76,6 +68,11 @@ export class WorkOutcome {
     if (this.#hasErrorStatus || this.#answer?.isError) return true;
     // A whole body that has been passed to the framework counts as written.
     return !this.#answer?.isWhole && !this.response.writableEnded;
+  }
+
+  /** Whether the handler has the response as a parameter, and so can set its status. */
+  get #isKnownToHandler(): boolean {
+    return this.parameters.responseIndex !== undefined;
   }
 
   /** This reads the status that was set last, which need not be the one that was sent. */

@@ -29,35 +29,35 @@ interface Router {
   getMetadata?: (instance: object, handler: object, name: string, ...further: unknown[]) => RouteDescription;
 }
 
-export interface LockedRoute {
-  /**
-   * A parameter in Nest's metadata would need no patch. But other tools would take the route for one with `@Res()`, and the
-   * value of a custom parameter passes through the pipes of the application.
-   */
-  readonly addedArgument: ArgumentFactory | undefined;
-  /**
-   * Receives the interceptors, from the outermost one inwards, and returns those that Nest must run. A global interceptor
-   * would slow down all routes, and need not be the outermost one.
-   */
-  readonly mapInterceptors: (interceptors: NestInterceptor[]) => NestInterceptor[];
-}
+/**
+ * The locked routes of a controller by the name of their handler, each with its added argument, if it gets one. A parameter
+ * in Nest's metadata would need no patch. But other tools would take the route for one with `@Res()`, and the value of a
+ * custom parameter passes through the pipes of the application.
+ */
+type LockedRoutes = ReadonlyMap<string | symbol, ArgumentFactory | undefined>;
 
-/** By the prototype of the controller, and the name of the handler. */
-const lockedRoutes = new WeakMap<object, ReadonlyMap<string | symbol, LockedRoute>>();
+/**
+ * Receives the interceptors, from the outermost one inwards, and returns those that Nest must run. A global interceptor
+ * would slow down all routes, and need not be the outermost one.
+ */
+type InterceptorMapper = (interceptors: NestInterceptor[]) => NestInterceptor[];
 
-/** Must be called before Nest creates the routes. */
-export function changeRoutes(controller: Type, routes: ReadonlyMap<string | symbol, LockedRoute>): void {
+/** By the prototype of the controller. */
+const lockedRoutes = new WeakMap<object, LockedRoutes>();
+
+/** Must be called before Nest creates the routes. All calls must pass the same `mapInterceptors`. */
+export function changeRoutes(controller: Type, routes: LockedRoutes, mapInterceptors: InterceptorMapper): void {
   lockedRoutes.set(controller.prototype as object, routes);
   if (routes.size === 0) return;
   patchShared<Router>('getMetadata', (getMetadata, instance, handler, name, ...further) => {
     const route = getMetadata(instance, handler, name, ...further) as RouteDescription;
-    const factory = routesOf(instance)?.get(name)?.addedArgument;
+    const factory = routesOf(instance)?.get(name);
     return factory && isKnown(route) ? withArgument(route, (response) => factory(response, handler)) : route;
   });
   if (!canMapInterceptors()) return;
   patchShared<Router, 'create'>('create', function (create, instance, handler, name, ...further) {
-    const route = routesOf(instance)?.get(name);
-    return create.call(route ? withInterceptors(this, route) : this, instance, handler, name, ...further);
+    const router = routesOf(instance)?.has(name) ? withInterceptors(this, mapInterceptors) : this;
+    return create.call(router, instance, handler, name, ...further);
   });
 }
 
@@ -86,13 +86,13 @@ export function canMapInterceptors(): boolean {
   }
 }
 
-function routesOf(instance: object | null): ReadonlyMap<string | symbol, LockedRoute> | undefined {
+function routesOf(instance: object | null): LockedRoutes | undefined {
   if (!instance) return undefined;
   return lockedRoutes.get(instance) ?? routesOf(Object.getPrototypeOf(instance) as object | null);
 }
 
 /** All routes share the router, so this one gets a derived object. */
-function withInterceptors(shared: Router, { mapInterceptors }: LockedRoute): Router {
+function withInterceptors(shared: Router, mapInterceptors: InterceptorMapper): Router {
   const create = (...args: unknown[]): unknown => mapInterceptors(shared.interceptorsContextCreator!.create(...args));
   return Object.create(shared, { interceptorsContextCreator: { value: { create } } }) as Router;
 }

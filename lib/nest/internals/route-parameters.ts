@@ -10,33 +10,24 @@ export interface RouteParameters {
   readonly responseIndex: number | undefined;
   /** The position of `@Next()`. */
   readonly nextIndex: number | undefined;
-  readonly isPassthrough: boolean;
+  /** Whether the handler sends the response through one of these. Otherwise Nest sends its result. */
+  readonly isSentByHandler: boolean;
   /** How many arguments Nest passes. */
   readonly count: number;
 }
 
 export function readRouteParameters(controller: Type, name: string | symbol): RouteParameters {
-  const { parameters, passthrough } = declaredParameters(controller, name);
+  const parameters = Object.entries(
+    (Reflect.getMetadata(ROUTE_ARGS_METADATA, controller, name) ?? {}) as RouteArguments,
+  );
   const indexOf = (kind: number) => parameters.find(([key]) => key.startsWith(`${kind}:`))?.[1].index;
+  const responseIndex = indexOf(RouteParamtypes.RESPONSE);
+  const nextIndex = indexOf(RouteParamtypes.NEXT);
+  const isPassthrough = Boolean(Reflect.getMetadata(RESPONSE_PASSTHROUGH_METADATA, controller, name));
   return {
-    responseIndex: indexOf(RouteParamtypes.RESPONSE),
-    nextIndex: indexOf(RouteParamtypes.NEXT),
-    isPassthrough: Boolean(passthrough),
+    responseIndex,
+    nextIndex,
+    isSentByHandler: (responseIndex ?? nextIndex) !== undefined && !isPassthrough,
     count: Math.max(-1, ...parameters.map(([, { index }]) => index)) + 1,
   };
-}
-
-/** Whether this file understands the metadata of a method that has `@Res({ passthrough: true })` and then `@Next()`. */
-export function knowsResponseParameters(controller: Type, name: string): boolean {
-  const { parameters, passthrough } = declaredParameters(controller, name);
-  const indexOf = (key: string) => parameters.find(([each]) => each === key)?.[1].index;
-  return (
-    passthrough === true && indexOf(`${RouteParamtypes.RESPONSE}:0`) === 0 && indexOf(`${RouteParamtypes.NEXT}:1`) === 1
-  );
-}
-
-function declaredParameters(controller: Type, name: string | symbol) {
-  const all = (Reflect.getMetadata(ROUTE_ARGS_METADATA, controller, name) ?? {}) as RouteArguments;
-  const passthrough: unknown = Reflect.getMetadata(RESPONSE_PASSTHROUGH_METADATA, controller, name);
-  return { parameters: Object.entries(all), passthrough };
 }

@@ -19,7 +19,7 @@ import {
 import { isEventEmitterModule, LISTENER_METADATA } from './listeners.js';
 import { canAddRouteArguments, canMapInterceptors } from './locked-routes.js';
 import { isBullMqModule, PROCESSOR_METADATA } from './queue-workers.js';
-import { knowsResponseParameters } from './route-parameters.js';
+import { readRouteParameters } from './route-parameters.js';
 import { isSchedulerModule } from './scheduler.js';
 import { SHARED_METHODS } from './shared-methods.js';
 import { canFindPromises } from './subscriptions.js';
@@ -152,10 +152,12 @@ function knowsRouteMetadata(): boolean {
   Sse()(prototype, 'stream', stream);
   const parameters = [Res({ passthrough: true }), Next(), Body('name'), Param('id'), Query('page'), Headers('tenant')];
   parameters.forEach((decorate, index) => decorate(prototype, 'handle', index));
+  const { responseIndex, nextIndex, isSentByHandler } = readRouteParameters(Sample, 'handle');
+  const knowsResponse = responseIndex === 0 && nextIndex === 1 && !isSentByHandler;
   return (
     isRouteHandler(handle.value!) &&
     isServerSentEvents(stream.value!) &&
-    knowsResponseParameters(Sample, 'handle') &&
+    knowsResponse &&
     [2, 3, 4, 5].every((index) => requestField(handle.value!, Sample, 'handle', index, []) !== undefined)
   );
 }
