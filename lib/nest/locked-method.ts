@@ -1,3 +1,4 @@
+import { LockOptionsError } from '../common/errors.js';
 import type { WithLockOptions } from '../locks/lock.options.js';
 import type { Spelled } from './decorators/key-template.js';
 import type { MethodSettings } from './decorators/with-lock.options.js';
@@ -55,6 +56,13 @@ export function decoratedMethod(prototype: object, name: MethodName): object {
 export function describeMethod(target: object, name: MethodName): string {
   const owner = typeof target === 'function' ? target : target.constructor;
   return `${owner?.name || 'anonymous'}.${String(name)}`;
+}
+
+export function misuse(
+  { prototype, name }: Pick<LockedMethod, 'prototype' | 'name'>,
+  remedy: string,
+): LockOptionsError {
+  return new LockOptionsError('use of @WithLock on', describeMethod(prototype, name), remedy);
 }
 
 /** This doesn't read the method, because a decorator can have replaced it by a getter that changes its object. */

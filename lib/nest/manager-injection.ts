@@ -11,6 +11,7 @@ import {
   findModule,
   findProvider,
   isTestingModule,
+  membersOf,
   modulesOf,
   type InstanceWrapper,
   type NestModule,
@@ -49,10 +50,7 @@ function checkInstance(this: object, moduleRef: unknown): void {
 export function refuseMissingManagers(modules: ModulesContainer, selected: Iterable<NestModule>): void {
   if ([...modules.values()].some(isTestingModule)) return;
   for (const module of selected) {
-    const wrappers = [module.controllers, module.providers, module.injectables].flatMap(
-      (collection) => [...collection.values()] as InstanceWrapper[],
-    );
-    for (const wrapper of wrappers) {
+    for (const wrapper of membersOf(module)) {
       for (const manager of managersOfProvider(wrapper)) {
         if (findProvider(module, lockManagerToken(manager))) continue;
         const remedy =
@@ -71,10 +69,8 @@ export function refuseMissingManagers(modules: ModulesContainer, selected: Itera
 
 /** Makes Nest inject all properties into each instance of a class with a lock, also if it creates several at once. */
 export function completeInjections(module: NestModule): void {
-  for (const collection of [module.controllers, module.providers, module.injectables, module.middlewares]) {
-    for (const wrapper of collection.values() as Iterable<InstanceWrapper>) {
-      if (managersOfProvider(wrapper).length > 0) hideIncompleteProperties(wrapper, module);
-    }
+  for (const wrapper of [...membersOf(module), ...module.middlewares.values()]) {
+    if (managersOfProvider(wrapper).length > 0) hideIncompleteProperties(wrapper, module);
   }
 }
 

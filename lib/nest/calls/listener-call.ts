@@ -5,7 +5,7 @@ import {
   LockUnavailableError,
   type LockShutdownError,
 } from '../../common/errors.js';
-import { isDirectCall, isOutcomeRead, isOutcomeReturned, mayBeAwaited, type Sender } from '../internals/listeners.js';
+import { findErrorRecipient, type ErrorRecipient, type Sender } from '../internals/listeners.js';
 import { invokerOf, runOutsideOfInvocation } from '../invocation.js';
 import { roleOf } from '../method-role.js';
 import { callDirectly } from './direct-call.js';
@@ -16,7 +16,7 @@ import type { Caller, MethodCall } from './method-call.js';
 
 /** A call that a shutdown has abandoned still gets its error if the process lives on. */
 const reportedCalls = new WeakSet<MethodCall>();
-const senders = new WeakMap<MethodCall, Sender>();
+const recipients = new WeakMap<MethodCall, ErrorRecipient>();
 
 /**
  * An emitter, which never sends an event again. So a call waits for its key, and the log learns of a refusal. A call ends
@@ -30,10 +30,10 @@ export const listenerCaller: Caller = {
   },
 
   onRefused(call, error) {
-    const sender = senders.get(call);
-    if (call.method.onBusy === 'throw' || !isRefusal(error) || isDirectCall(call.handler, sender)) throw error;
+    const recipient = recipients.get(call);
+    if (call.method.onBusy === 'throw' || !isRefusal(error) || recipient === 'caller') throw error;
     reportDropped(call, error);
-    if (isOutcomeReturned(call.handler, sender)) throw error;
+    if (recipient === 'sender') throw error;
   },
 };
 
@@ -49,10 +49,11 @@ export const eventBusCaller: Caller = {
 };
 
 function callListener(call: MethodCall, sender: Sender): unknown {
-  senders.set(call, sender);
+  const recipient = findErrorRecipient(call.handler, sender);
+  recipients.set(call, recipient);
   // The unit that `observeHandlers` has opened for an event knows whether its sender waits.
-  const result = callPatiently(call, sender === undefined && !mayBeAwaited(call.handler, sender));
-  if (!(result instanceof Promise) || isOutcomeRead(call.handler, sender)) return result;
+  const result = callPatiently(call, sender === undefined && recipient === 'nobody');
+  if (!(result instanceof Promise) || recipient !== 'nobody') return result;
   // An unhandled rejection would end the process. Other errors do that without a lock, too.
   return result.catch((error: unknown) => {
     if (!(error instanceof LockError)) throw error;

@@ -1,14 +1,17 @@
-import { LockOptionsError } from '../../common/errors.js';
 import type { MethodCall } from '../calls/method-call.js';
 import { assignedMethodsOf, hasHandlerInterceptor, isReturnedHandler } from '../internals/contract-routers.js';
 import { isRouteHandler } from '../internals/handler-metadata.js';
-import { decoratedMethod, describeMethod, type LockedMethod } from '../locked-method.js';
+import { decoratedMethod, misuse, type LockedMethod } from '../locked-method.js';
+
+const ONLY_RETURNS_HANDLER =
+  'it only returns a handler, which would run after the release of the lock. ' +
+  'Put @WithLock on a method of a service, and call that from the handler.';
 
 /** @throws LockOptionsError for a method that implements a route or a router of ts-rest or oRPC. */
 export function refuseContractRoute(method: LockedMethod): void {
   const { prototype, name } = method;
   const isRouter = assignedMethodsOf(prototype, name).some(isRouteHandler);
-  if (isRouter || hasHandlerInterceptor(decoratedMethod(prototype, name))) throw returnedHandlerError(method);
+  if (isRouter || hasHandlerInterceptor(decoratedMethod(prototype, name))) throw misuse(method, ONLY_RETURNS_HANDLER);
 }
 
 /**
@@ -17,12 +20,5 @@ export function refuseContractRoute(method: LockedMethod): void {
  * @throws LockOptionsError
  */
 export function refuseReturnedHandler(call: MethodCall, result: unknown): void {
-  if (isReturnedHandler(result) && isRouteHandler(call.handler)) throw returnedHandlerError(call.method);
-}
-
-function returnedHandlerError({ prototype, name }: LockedMethod): LockOptionsError {
-  const remedy =
-    'it only returns a handler, which would run after the release of the lock. ' +
-    'Put @WithLock on a method of a service, and call that from the handler.';
-  return new LockOptionsError('use of @WithLock on', describeMethod(prototype, name), remedy);
+  if (isReturnedHandler(result) && isRouteHandler(call.handler)) throw misuse(call.method, ONLY_RETURNS_HANDLER);
 }

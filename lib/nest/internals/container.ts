@@ -8,13 +8,20 @@ type Factory = (...dependencies: unknown[]) => unknown;
 
 const boundFactories = new WeakSet<InstanceWrapper>();
 
-const FACTORY_MEMBERS = ['isNotMetatype', 'isTransient', 'getStaticTransientInstances'];
+export const FACTORY_MEMBERS = ['isNotMetatype', 'isTransient', 'getStaticTransientInstances'];
+
+export function providersOf(modules: Iterable<NestModule>): InstanceWrapper[] {
+  return [...modules].flatMap(({ providers }) => [...providers.values()]);
+}
+
+/** Returns the controllers, the providers, and the guards, pipes and the like. */
+export function membersOf({ controllers, providers, injectables }: NestModule): InstanceWrapper[] {
+  return [...controllers.values(), ...providers.values(), ...injectables.values()];
+}
 
 /** Returns the instances of all classes. Values and results of factories can be proxies that throw outside of a request. */
 export function instancesOf(modules: Iterable<NestModule>): object[] {
-  return [...modules]
-    .flatMap(({ providers }) => [...providers.values()])
-    .flatMap(({ isNotMetatype, instance }) => (isNotMetatype || !instance ? [] : [instance]));
+  return providersOf(modules).flatMap(({ isNotMetatype, instance }) => (isNotMetatype || !instance ? [] : [instance]));
 }
 
 /** Finds the providers of an optional package by their members, because their classes can't be imported. */
@@ -24,8 +31,7 @@ export function instancesWith<T>(modules: Iterable<NestModule>, ...members: (key
 
 /** Returns what the providers supply, each once. Unlike `instancesOf`, this includes values and results of factories. */
 export function providedValues(modules: Iterable<NestModule>): unknown[] {
-  const wrappers = [...modules].flatMap(({ providers }) => [...providers.values()]);
-  return [...new Set(wrappers.map(readInstance))];
+  return [...new Set(providersOf(modules).map(readInstance))];
 }
 
 function readInstance(wrapper: InstanceWrapper): unknown {
@@ -86,14 +92,6 @@ function findExportedProvider(
   return undefined;
 }
 
-export function canBindFactories(wrapper: object): boolean {
-  return FACTORY_MEMBERS.every((member) => member in wrapper);
-}
-
-export function canRecognizeAliases(wrapper: object): boolean {
-  return 'isAlias' in wrapper;
-}
-
 /**
  * Passes each instance of `useFactory` or `useValue` through `bind`. Nest has no hook for those that it creates later.
  * A further call passes the existing instances again, because a factory can have been running during the first one.
@@ -103,7 +101,8 @@ export function onProvidedInstance(wrapper: InstanceWrapper, bind: (instance: un
   const isFactory = wrapper.isNotMetatype && Boolean(wrapper.metatype);
   // A request-scoped factory has no instance. Nest remembers the result of `isDependencyTreeStatic()`, which is wrong
   // while a lazy load is still resolving the dependencies.
-  if (!canBindFactories(wrapper) || !isFactory || (!wrapper.isTransient && wrapper.instance != null))
+  const isSingleton = !wrapper.isTransient && wrapper.instance != null;
+  if (!isFactory || isSingleton || !FACTORY_MEMBERS.every((member) => member in wrapper))
     return void bind(wrapper.instance);
   for (const transient of wrapper.getStaticTransientInstances()) bind(transient?.instance);
   if (boundFactories.has(wrapper)) return;

@@ -2,7 +2,7 @@ import type { ModulesContainer } from '@nestjs/core';
 import { isPromise } from 'node:util/types';
 import { LockError } from '../../common/errors.js';
 import { patch } from '../../common/patch.js';
-import { instancesOf, type NestModule } from './container.js';
+import { instancesWith, type NestModule } from './container.js';
 
 type Resolver = (...args: unknown[]) => unknown;
 
@@ -28,9 +28,9 @@ export function mapResolverErrors(modules: ModulesContainer, map: (error: unknow
   const onError = (error: unknown): never => {
     throw map(error);
   };
-  const instances = instancesOf(graphqlModules(modules));
-  instances.filter(isApolloDriver).forEach(keepCodesOfLockErrors);
-  for (const explorer of instances.filter(isExplorer)) {
+  const found = graphqlModules(modules);
+  instancesWith<ApolloDriver>(found, 'createTransformHttpErrorFn').forEach(keepCodesOfLockErrors);
+  for (const explorer of instancesWith<ResolversExplorer>(found, 'createContextCallback')) {
     patch(explorer, 'createContextCallback', (create, ...definition) => {
       const resolve = create(...definition);
       return function (this: unknown, ...args: unknown[]): unknown {
@@ -54,19 +54,11 @@ function keepCodesOfLockErrors(driver: ApolloDriver): void {
 
 export function canMapResolverErrors(modules: ModulesContainer): boolean {
   const found = graphqlModules(modules);
-  return found.length === 0 || instancesOf(found).some(isExplorer);
+  return found.length === 0 || instancesWith<ResolversExplorer>(found, 'createContextCallback').length > 0;
 }
 
 function graphqlModules(modules: ModulesContainer): NestModule[] {
   return [...modules.values()].filter(
     ({ metatype }) => metatype.name === 'GraphQLModule' && 'forRootAsync' in metatype,
   );
-}
-
-function isApolloDriver(instance: object): instance is ApolloDriver {
-  return typeof (instance as Partial<ApolloDriver>).createTransformHttpErrorFn === 'function';
-}
-
-function isExplorer(instance: object): instance is ResolversExplorer {
-  return typeof (instance as Partial<ResolversExplorer>).createContextCallback === 'function';
 }

@@ -117,7 +117,7 @@ function toBullWorker(queue: BullQueue): QueueWorker {
   };
 }
 
-function isBullModule(module: NestModule): boolean {
+export function isBullModule(module: NestModule): boolean {
   return 'registerQueue' in module.metatype && !isBullMqModule(module);
 }
 

@@ -1,7 +1,7 @@
 import { Body, Get, Headers, Next, Param, Query, Res, Sse } from '@nestjs/common';
 import { DiscoveryModule, ModuleRef, type ModulesContainer } from '@nestjs/core';
 import { logger } from '../call-logger.js';
-import { canBindFactories, canRecognizeAliases, instancesOf, modulesOf, type NestModule } from './container.js';
+import { FACTORY_MEMBERS, instancesOf, modulesOf, providersOf, type NestModule } from './container.js';
 import { canPrependFilter, patchesCopyOfNest } from './exception-filters.js';
 import { canMapResolverErrors } from './graphql-resolvers.js';
 import {
@@ -18,7 +18,7 @@ import {
 } from './handler-metadata.js';
 import { isEventEmitterModule, LISTENER_METADATA } from './listeners.js';
 import { canAddRouteArguments, canMapInterceptors } from './locked-routes.js';
-import { isBullMqModule, PROCESSOR_METADATA } from './queue-workers.js';
+import { isBullModule, isBullMqModule, PROCESSOR_METADATA } from './queue-workers.js';
 import { readRouteParameters } from './route-parameters.js';
 import { isSchedulerModule } from './scheduler.js';
 import { SHARED_METHODS } from './shared-methods.js';
@@ -37,13 +37,12 @@ const REQUIREMENTS: readonly Requirement[] = [
   {
     packageName: '@nestjs/core',
     effect: 'Locked methods can fail on instances from `useFactory` and `useValue`.',
-    isMet: (modules) => [...modules.values()].every(({ providers }) => [...providers.values()].every(canBindFactories)),
+    isMet: providersHave(FACTORY_MEMBERS),
   },
   {
     packageName: '@nestjs/core',
     effect: 'A class with `@LeaderElection` takes part again for each provider that names it in `useExisting`.',
-    isMet: (modules) =>
-      [...modules.values()].every(({ providers }) => [...providers.values()].every(canRecognizeAliases)),
+    isMet: providersHave(['isAlias']),
   },
   {
     packageName: '@nestjs/core',
@@ -111,12 +110,12 @@ const REQUIREMENTS: readonly Requirement[] = [
   {
     packageName: '@nestjs/bull',
     effect: 'A locked listener of a queue can end the process if its key is busy.',
-    isMet: readsMetadata(isBullModule, { getListenerMetadata: LISTENER_METADATA.bullQueue }),
+    isMet: readsMetadata(isNamedBullModule, { getListenerMetadata: LISTENER_METADATA.bullQueue }),
   },
   {
     packageName: '@nestjs/bull',
     effect: 'A job can stay active for ever if its locked processor has a second parameter.',
-    isMet: readsMetadata(isBullModule, { getProcessMetadata: BULL_MODULE_QUEUE_PROCESS }),
+    isMet: readsMetadata(isNamedBullModule, { getProcessMetadata: BULL_MODULE_QUEUE_PROCESS }),
   },
 ];
 
@@ -188,6 +187,10 @@ function usesDiscovery({ imports }: NestModule): boolean {
   return [...imports].some(({ metatype }) => metatype === DiscoveryModule);
 }
 
-function isBullModule(module: NestModule): boolean {
-  return module.metatype.name === 'BullModule' && 'registerQueue' in module.metatype && !isBullMqModule(module);
+function providersHave(members: readonly string[]): Requirement['isMet'] {
+  return (modules) => providersOf(modules.values()).every((wrapper) => members.every((member) => member in wrapper));
+}
+
+function isNamedBullModule(module: NestModule): boolean {
+  return module.metatype.name === 'BullModule' && isBullModule(module);
 }
