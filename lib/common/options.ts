@@ -16,6 +16,11 @@ export function parseOptions<Parsers extends Record<string, (value: never) => un
   return [Object.fromEntries(parsed) as Parsed<Parsers>, Object.fromEntries(others)];
 }
 
+/** For types whose optional members must be missing instead of undefined. */
+export function withoutUndefined<T extends object>(values: T): { [Name in keyof T]?: Exclude<T[Name], undefined> } {
+  return Object.fromEntries(Object.entries(values).filter(([, value]) => value !== undefined)) as never;
+}
+
 /** @throws LockOptionsError for a value that is neither undefined nor one of `choices` */
 export function checkChoice<T>(option: string, value: T, choices: readonly T[]): T {
   if (value === undefined || choices.includes(value)) return value;

@@ -1,6 +1,7 @@
 import { toMs, type Duration } from '../common/duration.js';
 import { LockOptionsError } from '../common/errors.js';
 import { checkNamespace } from '../common/lock-key.js';
+import { withoutUndefined } from '../common/options.js';
 import { toDefaultSettings, type LockDefaults } from '../locks/lock.options.js';
 import {
   toFailoverSettings,
@@ -137,11 +138,11 @@ export interface LockModuleSettings {
   readonly namespace: string | undefined;
   readonly defaults: LockDefaults;
   readonly ttlMs: number;
-  readonly nodeTimeout: Duration | undefined;
-  readonly quarantine: Duration | undefined;
-  readonly allowEviction: boolean;
-  readonly allUpgraded: boolean;
-  readonly replicas: number | undefined;
+  /** Only those that are given, because the store has their defaults. */
+  readonly redis: Pick<
+    DistributedLockModuleOptions,
+    'nodeTimeout' | 'quarantine' | 'replicas' | 'allowEviction' | 'allUpgraded'
+  >;
   readonly shutdownTimeoutMs: number | undefined;
   readonly leaderElections: boolean;
   readonly telemetry: boolean;
@@ -161,25 +162,25 @@ export function toSettings(options: DistributedLockModuleOptions | undefined): L
     if (!MODULE_OPTIONS.includes(name)) throw new LockOptionsError('module option', name, adviseOnUnknown(name));
   }
   const { nodes = [DEFAULT_REDIS_URL], store, fallback, namespace, nodeTimeout, quarantine, replicas } = options;
-  const { defaults = {}, shutdownTimeout, leaderElections = true, telemetry = false, allowEviction = false } = options;
-  const { allUpgraded = false } = options;
+  const {
+    defaults = {},
+    shutdownTimeout,
+    leaderElections = true,
+    telemetry = false,
+    allowEviction,
+    allUpgraded,
+  } = options;
   for (const [name, value] of Object.entries({ leaderElections, telemetry, allowEviction, allUpgraded })) {
-    if (typeof value !== 'boolean') throw new LockOptionsError(name, value, 'give true or false.');
+    if (value !== undefined && typeof value !== 'boolean')
+      throw new LockOptionsError(name, value, 'give true or false.');
   }
+  const redis = withoutUndefined({ nodeTimeout, quarantine, replicas, allUpgraded, allowEviction });
   if (nodeTimeout !== undefined) toMs('nodeTimeout', nodeTimeout, 1);
   if (quarantine !== undefined) toMs('quarantine', quarantine);
   checkReplicas(replicas);
   if (namespace !== undefined) checkNamespace(namespace);
   if (store !== undefined) {
-    const forRedis = {
-      nodes: options.nodes,
-      nodeTimeout,
-      quarantine,
-      replicas,
-      fallback,
-      allUpgraded: options.allUpgraded,
-    };
-    for (const [name, value] of Object.entries({ ...forRedis, allowEviction: options.allowEviction })) {
+    for (const [name, value] of Object.entries({ nodes: options.nodes, ...redis, fallback })) {
       if (value === undefined) continue;
       const remedy = 'it is for Redis nodes and cannot go with `store`; give one or the other.';
       throw new LockOptionsError(name, value, remedy);
@@ -196,11 +197,7 @@ export function toSettings(options: DistributedLockModuleOptions | undefined): L
     namespace,
     defaults,
     ttlMs: toDefaultSettings(defaults).ttlMs,
-    nodeTimeout,
-    quarantine,
-    allowEviction,
-    allUpgraded,
-    replicas,
+    redis,
     leaderElections,
     telemetry,
     shutdownTimeoutMs: shutdownTimeout === undefined ? undefined : toMs('shutdownTimeout', shutdownTimeout),

@@ -3,6 +3,7 @@ import { toSafeLog } from '../common/safe-log.js';
 import type { Duration } from '../common/duration.js';
 import { LockOptionsError } from '../common/errors.js';
 import { checkNamespace } from '../common/lock-key.js';
+import { withoutUndefined } from '../common/options.js';
 import { systemRuntime } from '../common/runtime.js';
 import { toDefaultSettings } from '../locks/lock.options.js';
 import type { LockStore } from '../stores/lock-store.js';
@@ -110,16 +111,13 @@ function openStore(options: NestjsLocksStoreOptions): Promise<LockStore> {
     const remedy = `known are ${OPTIONS.join(', ')}. PostgreSQL is not supported, because @nestjs/locks would notice a lost connection too late.`;
     throw new LockOptionsError('option of NestjsLocksStoreModule', name, remedy);
   }
-  const { nodes, namespace, nodeTimeout, quarantine, allowEviction = false, allUpgraded = false } = options;
+  const { nodes, namespace, nodeTimeout, quarantine, allowEviction, allUpgraded } = options;
   if (namespace !== undefined) checkNamespace(namespace);
   return connectRedis({
     nodes,
     namespace,
-    allowEviction,
-    allUpgraded,
     ttlMs: toDefaultSettings({}).ttlMs,
     log: toSafeLog((message: string) => logger.warn(message)),
-    ...(nodeTimeout === undefined ? {} : { nodeTimeout }),
-    ...(quarantine === undefined ? {} : { quarantine }),
+    ...withoutUndefined({ nodeTimeout, quarantine, allowEviction, allUpgraded }),
   });
 }

@@ -16,7 +16,8 @@ export interface Instance {
 
 /** Opens the store as the module does, but with a log of its own, because all instances share this process. */
 export async function startInstance(options: DistributedLockModuleOptions, namespace: string): Promise<Instance> {
-  const { source, ttlMs, replicas = 0, quarantine = 0 } = toSettings(options);
+  const { source, ttlMs } = toSettings(options);
+  const { replicas = 0, quarantine = 0 } = options;
   const log: string[] = [];
   const context = { ttlMs, namespace, log: (line: string): void => void log.push(line) };
   const open = async (): Promise<LockStore> => {
