@@ -1,8 +1,5 @@
-import { createContext, type ComponentChildren } from 'preact';
-import { useContext } from 'preact/hooks';
-
-/** Whether the page has a connection to its server. */
-export const IsConnected = createContext(true);
+import type { ComponentChildren } from 'preact';
+import { usePage } from './page-context.js';
 
 export interface ActionButtonProps {
   readonly children: ComponentChildren;
@@ -15,7 +12,7 @@ export interface ActionButtonProps {
 
 /** A button for a change on the server. It is disabled without a connection. */
 export function ActionButton({ isDisabled = false, onClick, ...attributes }: ActionButtonProps) {
-  const isEnabled = useContext(IsConnected) && !isDisabled;
+  const isEnabled = !usePage().isOutdated && !isDisabled;
   // With `disabled`, the button would lose the focus.
   return <button {...attributes} type="button" aria-disabled={!isEnabled} onClick={() => isEnabled && onClick()} />;
 }

@@ -1,9 +1,8 @@
 import { useEffect, useLayoutEffect, useMemo, useReducer, useRef, useState } from 'preact/hooks';
 import { PAGE_FIELDS_QUERY, type LockRow } from '../protocol.js';
-import { IsConnected } from './action-button.js';
 import { useAnnouncer, type Announcer } from './announcements.js';
 import { ContentionCard } from './contention-card.js';
-import { applyUpdate, findLosses, hasOutdatedJobs, INITIAL_STATE } from './dashboard-state.js';
+import { applyUpdate, findLosses, INITIAL_STATE } from './dashboard-state.js';
 import { useFocusRecovery } from './focus-recovery.js';
 import { formatDateTime, formatLossReason, formatProcess } from './format.js';
 import { holdsOf, toHeldKeys } from './held-key.js';
@@ -13,6 +12,7 @@ import { LockDetails } from './lock-details.js';
 import { LocksCard } from './locks-card.js';
 import { LossesCard } from './losses-card.js';
 import { NoticeBar } from './notice-bar.js';
+import { PageContext } from './page-context.js';
 import { PageHeader } from './page-header.js';
 import { ReleaseDialog } from './release-dialog.js';
 import { StoreCard } from './store-card.js';
@@ -69,24 +69,14 @@ export function App({ path }: { readonly path: string }) {
   }
 
   return (
-    <IsConnected value={!isOutdated}>
+    <PageContext value={{ state, now, seenAt, isOutdated }}>
       <PageHeader state={state} connection={connection} seenAt={seenAt} />
       <main class={isOutdated ? 'outdated' : undefined}>
-        <Tiles state={state} keys={keys} seenAt={seenAt} lossCount={losses.length} isOutdated={isOutdated} />
-        <JobsCard
-          jobs={state.jobs}
-          now={now}
-          isOutdated={isOutdated || hasOutdatedJobs(state)}
-          lateBefore={state.jobsLateBefore}
-          onRequest={state.server?.release ? setJobChange : undefined}
-        />
+        <Tiles keys={keys} lossCount={losses.length} />
+        <JobsCard onRequest={state.server?.release ? setJobChange : undefined} />
         <div class="columns">
           <LocksCard
-            state={state}
             keys={keys}
-            now={now}
-            seenAt={seenAt}
-            isOutdated={isOutdated}
             activeKey={activeKey}
             activeRow={activeRow}
             say={announcer.say}
@@ -95,9 +85,6 @@ export function App({ path }: { readonly path: string }) {
           />
           {opened && (
             <LockDetails
-              now={now}
-              seenAt={seenAt}
-              isOutdated={isOutdated}
               keyName={opened.key}
               held={keys.get(opened.key)}
               pastHolds={holdsOf(opened.key, state.pastHolds)}
@@ -108,10 +95,10 @@ export function App({ path }: { readonly path: string }) {
           )}
         </div>
         <div class="cards">
-          <StoreCard state={state} isOutdated={isOutdated} />
+          <StoreCard />
           <LossesCard losses={losses} onOpen={open} />
-          <WaitTimesCard state={state} />
-          <ContentionCard state={state} now={now} isOutdated={isOutdated} />
+          <WaitTimesCard />
+          <ContentionCard />
         </div>
       </main>
       <NoticeBar>
@@ -119,13 +106,7 @@ export function App({ path }: { readonly path: string }) {
         {isOutdated && <ConnectionNotice readAt={state.readAt} />}
       </NoticeBar>
       {jobChange && (
-        <JobDialog
-          {...jobChange}
-          job={state.jobs.find(({ name }) => name === jobChange.request.name)}
-          url={`${path}/jobs`}
-          onClose={() => setJobChange(undefined)}
-          announcer={announcer}
-        />
+        <JobDialog {...jobChange} url={`${path}/jobs`} onClose={() => setJobChange(undefined)} announcer={announcer} />
       )}
       {lockToRelease && (
         <ReleaseDialog
@@ -135,7 +116,7 @@ export function App({ path }: { readonly path: string }) {
           announcer={announcer}
         />
       )}
-    </IsConnected>
+    </PageContext>
   );
 }
 

@@ -1,9 +1,10 @@
-import { useContext, useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import type { ComponentChildren } from 'preact';
 import { MAX_SILENCE_MS, RELEASE_HEADER, type ChangeResponse } from '../protocol.js';
-import { ActionButton, IsConnected } from './action-button.js';
+import { ActionButton } from './action-button.js';
 import type { Announcer } from './announcements.js';
 import { explainFailure, type StatusReasons } from './failed-request.js';
+import { usePage } from './page-context.js';
 import { withCode } from './with-code.js';
 import './confirm-dialog.css';
 
@@ -61,7 +62,7 @@ async function send({ url, body, failure, reasons, describe }: ConfirmDialogProp
 /** Sends a change to the server after a confirmation. */
 export function ConfirmDialog(props: ConfirmDialogProps) {
   const { title, children, action, progress, subject, announcer, onClose } = props;
-  const isConnected = useContext(IsConnected);
+  const { isOutdated } = usePage();
   const dialog = useRef<HTMLDialogElement>(null);
   const cancelButton = useRef<HTMLButtonElement>(null);
   const isClosed = useRef(false);
@@ -114,7 +115,7 @@ export function ConfirmDialog(props: ConfirmDialogProps) {
       <h2 id="confirm-title">{title}</h2>
       <p id="confirm-text">{children}</p>
       <p id="confirm-message" role="status">
-        {message || (isConnected ? '' : 'Not connected.')}
+        {message || (isOutdated ? 'Not connected.' : '')}
       </p>
       <div class="actions">
         <button ref={cancelButton} type="button" id="confirm-cancel" onClick={() => close(false)}>

@@ -1,8 +1,8 @@
 import { formatSpacedDuration } from '../../common/format-duration.js';
 import type { CallCounts, Interval, LabelStatistics } from '../protocol.js';
 import { AXIS_Y, BarChart, formatShort, highestValue } from './bar-chart.js';
-import type { DashboardState } from './dashboard-state.js';
 import { formatTime } from './format.js';
+import { usePage } from './page-context.js';
 
 /** The outcomes of lock calls that the chart shows, from bottom to top. */
 const OUTCOMES = [
@@ -12,21 +12,12 @@ const OUTCOMES = [
 ] as const;
 
 /** The calls of the server process that had to wait for a lock, or did not get one. */
-export function ContentionCard({
-  state: { statistics },
-  now,
-  isOutdated,
-}: {
-  readonly state: DashboardState;
-  readonly now: number;
-  readonly isOutdated: boolean;
-}) {
+export function ContentionCard() {
+  const { statistics } = usePage().state;
   return (
     <section class="card" aria-labelledby="contention-title">
       <h2 id="contention-title">Contention</h2>
-      <div id="contention">
-        {statistics && <ContentionChart intervals={statistics.intervals} now={now} isOutdated={isOutdated} />}
-      </div>
+      <div id="contention">{statistics && <ContentionChart intervals={statistics.intervals} />}</div>
       <p class="legend">
         {OUTCOMES.map(([outcome, name]) => (
           <span key={outcome}>
@@ -41,13 +32,8 @@ export function ContentionCard({
   );
 }
 
-interface ContentionChartProps {
-  readonly intervals: readonly Interval[];
-  readonly now: number;
-  readonly isOutdated: boolean;
-}
-
-function ContentionChart({ intervals, now, isOutdated }: ContentionChartProps) {
+function ContentionChart({ intervals }: { readonly intervals: readonly Interval[] }) {
+  const { now, isOutdated } = usePage();
   const bars = intervals.map((interval) => ({
     title: `${formatTime(interval.from)}: ${describeCounts([interval])}`,
     parts: OUTCOMES.map(([outcome]) => ({ kind: outcome, value: interval[outcome] })),

@@ -1,5 +1,6 @@
-import type { JobRequest, JobRow } from '../protocol.js';
+import type { JobRequest } from '../protocol.js';
 import { ConfirmDialog, type ConfirmDialogProps } from './confirm-dialog.js';
+import { usePage } from './page-context.js';
 
 const TEXTS = {
   run: {
@@ -58,14 +59,13 @@ export interface JobChange {
   readonly runs: string | undefined;
 }
 
-export interface JobDialogProps extends JobChange, Pick<ConfirmDialogProps, 'url' | 'announcer' | 'onClose'> {
-  /** Undefined if the job is forgotten meanwhile. */
-  readonly job: JobRow | undefined;
-}
+export type JobDialogProps = JobChange & Pick<ConfirmDialogProps, 'url' | 'announcer' | 'onClose'>;
 
 /** Repeats or resolves runs of a job, or runs, pauses, resumes or forgets the job, after a confirmation. */
-export function JobDialog({ request, runs, job, ...dialog }: JobDialogProps) {
+export function JobDialog({ request, runs, ...dialog }: JobDialogProps) {
   const { name } = request;
+  // Undefined if the job is forgotten meanwhile.
+  const job = usePage().state.jobs.find((each) => each.name === name);
   const kind = request.action === 'retry' && 'first' in request ? 'retryAll' : request.action;
   const { action, effect, outcome } = TEXTS[kind];
   const isRetry = request.action === 'retry';

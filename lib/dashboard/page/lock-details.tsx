@@ -5,6 +5,7 @@ import { ActionButton } from './action-button.js';
 import { formatCount, formatDateTime, formatEnd, formatProcess, formatTime } from './format.js';
 import type { HeldKey } from './held-key.js';
 import { describeCondition, describeKind } from './lock-columns.js';
+import { usePage } from './page-context.js';
 import { Timeline } from './timeline.js';
 import './lock-details.css';
 
@@ -16,9 +17,6 @@ export interface LockDetailsProps {
   readonly held: HeldKey | undefined;
   /** Latest last. */
   readonly pastHolds: readonly PastHold[];
-  readonly now: number;
-  readonly seenAt: number;
-  readonly isOutdated: boolean;
   readonly panel: RefObject<HTMLElement | null>;
   readonly onClose: () => void;
   /** Undefined if this dashboard can't release locks. */
@@ -26,8 +24,8 @@ export interface LockDetailsProps {
 }
 
 /** Everything that is known about one key: its holders, and the earlier ones. */
-export function LockDetails(props: LockDetailsProps) {
-  const { keyName, held, pastHolds, now, seenAt, isOutdated, panel, onClose, onRelease } = props;
+export function LockDetails({ keyName, held, pastHolds, panel, onClose, onRelease }: LockDetailsProps) {
+  const { now, seenAt, isOutdated } = usePage();
   const isSemaphore = held?.slots !== undefined;
   return (
     <section

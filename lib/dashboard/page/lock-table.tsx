@@ -3,6 +3,7 @@ import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { conditionOf } from './dashboard-state.js';
 import { mostUrgentLock, type HeldKey } from './held-key.js';
 import { LOCK_COLUMNS, type LockColumn } from './lock-columns.js';
+import { usePage } from './page-context.js';
 import './lock-table.css';
 
 /** The heights are in JavaScript, because it places the rows. */
@@ -15,8 +16,6 @@ const EXTRA_ROWS = 6;
 
 export interface LockTableProps {
   readonly keys: readonly HeldKey[];
-  readonly now: number;
-  readonly seenAt: number;
   readonly sortedBy: LockColumn;
   readonly isDescending: boolean;
   readonly onSort: (column: LockColumn) => void;
@@ -29,7 +28,8 @@ export interface LockTableProps {
 
 /** The table of locks. It can have thousands of rows, and renders only the visible ones. */
 export function LockTable(props: LockTableProps) {
-  const { keys, now, seenAt, sortedBy, isDescending, onSort, activeKey, activeRow, onActivate, onOpen } = props;
+  const { now, seenAt } = usePage();
+  const { keys, sortedBy, isDescending, onSort, activeKey, activeRow, onActivate, onOpen } = props;
   const viewport = useRef<HTMLDivElement>(null);
   const { top, height } = useVisiblePart(viewport);
   const rowPx = window.matchMedia(PHONE).matches ? PHONE_ROW_PX : ROW_PX;

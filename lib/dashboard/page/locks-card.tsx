@@ -1,22 +1,21 @@
 import type { RefObject } from 'preact';
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
-import type { DashboardState } from './dashboard-state.js';
 import { formatCount, formatTime } from './format.js';
 import type { HeldKey } from './held-key.js';
 import { KEY_COLUMN, type LockColumn } from './lock-columns.js';
 import { selectKeys, type LockFilter, type LockSelection } from './lock-selection.js';
 import { LockTable, type LockTableProps } from './lock-table.js';
+import { usePage } from './page-context.js';
 
 export interface LocksCardProps extends Omit<LockTableProps, 'keys' | 'sortedBy' | 'isDescending' | 'onSort'> {
-  readonly state: DashboardState;
   readonly keys: ReadonlyMap<string, HeldKey>;
-  readonly isOutdated: boolean;
   /** Says a text to users of a screen reader. */
   readonly say: (text: string) => void;
 }
 
 /** The table of locks, with a search and a filter. */
-export function LocksCard({ state, keys, seenAt, isOutdated, say, ...table }: LocksCardProps) {
+export function LocksCard({ keys, say, ...table }: LocksCardProps) {
+  const { state, seenAt, isOutdated } = usePage();
   const [selection, setSelection] = useState<LockSelection>({
     query: '',
     filter: 'all',
@@ -87,14 +86,7 @@ export function LocksCard({ state, keys, seenAt, isOutdated, say, ...table }: Lo
           <option value="own">Held by this process</option>
         </select>
       </div>
-      <LockTable
-        {...table}
-        keys={selected}
-        seenAt={seenAt}
-        sortedBy={sortedBy}
-        isDescending={isDescending}
-        onSort={sortBy}
-      />
+      <LockTable {...table} keys={selected} sortedBy={sortedBy} isDescending={isDescending} onSort={sortBy} />
       <p id="grid-help" class="unseen">
         Use the arrow keys to move between locks, and Enter to open one.
       </p>

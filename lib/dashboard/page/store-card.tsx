@@ -1,6 +1,6 @@
 import type { NodeHealth } from '../../stores/lock-store.js';
-import type { DashboardState } from './dashboard-state.js';
 import { formatLatency, formatTime } from './format.js';
+import { usePage } from './page-context.js';
 import './store-card.css';
 
 type ShownNode = Omit<NodeHealth, 'state'> & { readonly state: NodeHealth['state'] | 'unknown' };
@@ -12,13 +12,10 @@ const NODE_STATES: Readonly<Record<ShownNode['state'], string>> = {
   unknown: 'unknown',
 };
 
-export interface StoreCardProps {
-  readonly state: DashboardState;
-  readonly isOutdated: boolean;
-}
-
 /** The servers of the store, with their last response times. */
-export function StoreCard({ state: { health, latencies }, isOutdated }: StoreCardProps) {
+export function StoreCard() {
+  const { state: known, isOutdated } = usePage();
+  const { health, latencies } = known;
   const nodes = health?.nodes.map((each): ShownNode => (isOutdated ? { node: each.node, state: 'unknown' } : each));
   return (
     <section class="card" aria-labelledby="nodes-title">

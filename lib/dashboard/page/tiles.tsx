@@ -1,21 +1,20 @@
-import { conditionOf, hasOutdatedJobs, type DashboardState } from './dashboard-state.js';
+import { conditionOf, hasOutdatedJobs } from './dashboard-state.js';
 import { waitersOf, type HeldKey } from './held-key.js';
 import { hasProblem } from './job-problem.js';
+import { usePage } from './page-context.js';
 import './tiles.css';
 
 export interface TilesProps {
-  readonly state: DashboardState;
   /** The rows of the table. A semaphore counts once. */
   readonly keys: ReadonlyMap<string, HeldKey>;
-  readonly seenAt: number;
   readonly lossCount: number;
-  readonly isOutdated: boolean;
 }
 
 const UNKNOWN = '–';
 
 /** The most important numbers. */
-export function Tiles({ state, keys, seenAt, lossCount, isOutdated }: TilesProps) {
+export function Tiles({ keys, lossCount }: TilesProps) {
+  const { state, seenAt, isOutdated } = usePage();
   const { truncated, jobs } = state;
   const all = [...keys.values()];
   const waiters = all.flatMap((held) => waitersOf(held) ?? []);

@@ -1,12 +1,13 @@
 import { formatSpacedDuration } from '../../common/format-duration.js';
 import { WAIT_LIMITS_MS } from '../protocol.js';
 import { formatShort } from './bar-chart.js';
-import type { DashboardState } from './dashboard-state.js';
 import { formatCount, formatProcess } from './format.js';
+import { usePage } from './page-context.js';
 import './wait-times-card.css';
 
 /** How long the calls of the server process took to get their locks. The bars are horizontal, so that their names fit on a phone. */
-export function WaitTimesCard({ state: { statistics, server } }: { readonly state: DashboardState }) {
+export function WaitTimesCard() {
+  const { statistics, server } = usePage().state;
   const counts = statistics?.waitHistogram ?? [];
   const bars = counts.map((count, index) => {
     const limitMs = WAIT_LIMITS_MS[index];

@@ -1,0 +1,19 @@
+import { createContext } from 'preact';
+import { useContext } from 'preact/hooks';
+import type { DashboardState } from './dashboard-state.js';
+
+/** What all parts of the page show, and for which moment. */
+export interface Page {
+  readonly state: DashboardState;
+  readonly now: number;
+  /** When the locks were last read. */
+  readonly seenAt: number;
+  /** The page has no connection to its server. */
+  readonly isOutdated: boolean;
+}
+
+export const PageContext = createContext<Page | undefined>(undefined);
+
+export function usePage(): Page {
+  return useContext(PageContext)!;
+}
