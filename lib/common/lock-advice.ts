@@ -1,25 +1,3 @@
-/** Both are conditions, because only the caller knows which locks it has taken with `acquire` or in another service. */
-const NESTED_LOCKS =
-  'If this code holds another lock, two calls may wait for each other, and no `wait` is long enough. Take nested locks in the same order everywhere.';
-const OWN_LOCK =
-  'If this code has taken the same key with `acquire`, use that lock instead of a second one. ' +
-  'If its open transaction keeps the key, pass that transaction to this call, or make the call after the commit.';
-
-export function adviseOnBusyKey(
-  waitedMs: number,
-  details: {
-    readonly waiting?: number | undefined;
-    readonly released?: boolean | undefined;
-    readonly heldByThisProcess?: boolean | undefined;
-  },
-): string {
-  if (details.waiting !== undefined) return 'Try again later, or raise the limit.';
-  const advice = [`Try again later, or ${waitedMs > 0 ? 'raise' : 'set'} \`wait\` to queue for it.`];
-  if (waitedMs > 0 && !details.released) advice.push(NESTED_LOCKS);
-  if (details.heldByThisProcess && !details.released) advice.push(OWN_LOCK);
-  return advice.join(' ');
-}
-
 export function describeWaitLimit(waiting: number): string {
   return `This call can't wait, because ${waiting} calls of this process already wait for locks. That is the limit for all keys together, unless \`maxWaiting\` is higher.`;
 }

@@ -4,7 +4,6 @@ import { LockOptionsError } from './errors.js';
 export const LONGEST_KEY_BYTES = 512;
 const LONGEST_CHARACTER_BYTES = 3;
 const MOST_KEYS = 100;
-const LONE_SURROGATE = /\p{Surrogate}/u;
 /** A UUID, or an ObjectId of MongoDB. */
 const HEXADECIMAL_ID = /[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}|(?<![\da-f])[\da-f]{24}(?![\da-f])/gi;
 const SHORTEST_HEXADECIMAL_ID = 24;
@@ -79,11 +78,6 @@ export function semaphoreOf(key: string): string {
   return key.replace(/#slot-\d+$/, '');
 }
 
-/** All halves of surrogate pairs have the same bytes in UTF-8, and would be the same lock. */
-export function isValidUnicode(text: string): boolean {
-  return !LONE_SURROGATE.test(text);
-}
-
 export function isTooLong(key: string): boolean {
   if (key.length > LONGEST_KEY_BYTES) return true;
   return key.length * LONGEST_CHARACTER_BYTES > LONGEST_KEY_BYTES && Buffer.byteLength(key) > LONGEST_KEY_BYTES;
@@ -100,7 +94,8 @@ function checkKey(key: unknown, what = 'lock key'): string {
   if (isTooLong(key)) {
     throw new LockOptionsError(what, key, `it is over ${LONGEST_KEY_BYTES} bytes of UTF-8; hash the long part.`);
   }
-  if (!isValidUnicode(key)) {
+  // All halves of surrogate pairs have the same bytes in UTF-8, and would be the same lock.
+  if (!key.isWellFormed()) {
     const remedy =
       'it is not valid Unicode, because it was cut in the middle of a character such as an emoji; cut it elsewhere.';
     throw new LockOptionsError(what, key, remedy);

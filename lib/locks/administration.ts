@@ -1,5 +1,5 @@
 import { LockOptionsError } from '../common/errors.js';
-import { isValidUnicode, toKeys, withLowerCaseIds } from '../common/lock-key.js';
+import { toKeys, withLowerCaseIds } from '../common/lock-key.js';
 import { invalidNumber } from '../common/options.js';
 import type { StoreWith } from '../stores/capabilities.js';
 import type { KeyQuery } from '../stores/lock-store.js';
@@ -69,7 +69,7 @@ function toKeyQuery(query: LockQuery): KeyQuery {
     if (!KNOWN.includes(name)) throw new LockOptionsError('query option', name, `known are ${KNOWN.join(', ')}.`);
   }
   const { prefix = '', limit = DEFAULT_LIMIT, cursor } = query;
-  if (typeof prefix !== 'string' || Buffer.byteLength(prefix) > LONGEST_PREFIX_BYTES || !isValidUnicode(prefix)) {
+  if (typeof prefix !== 'string' || Buffer.byteLength(prefix) > LONGEST_PREFIX_BYTES || !prefix.isWellFormed()) {
     throw new LockOptionsError('prefix', prefix, `give valid Unicode text of at most ${LONGEST_PREFIX_BYTES} bytes.`);
   }
   if (!Number.isSafeInteger(limit) || limit < 1 || limit > HIGHEST_LIMIT) {
