@@ -1,5 +1,5 @@
 import { shortHash } from '../../job-identity.js';
-import { keyOf, type JobEvent, type JobEvents } from '../job-events.js';
+import { keyOf, type JobEvent } from '../job-events.js';
 
 /* Finds the job of an event that lacks the id or the variant of its job. */
 
@@ -41,9 +41,4 @@ export function findEventsOfVariant<T extends Identity & { readonly event?: JobE
   const key = variant.map(keyOf).find(Boolean);
   const hasAllKeys = old.every((each) => keyOf(each) === '' || keyOf(each) === key);
   return hasAllKeys ? old : old.filter((each) => keyOf(each) === key);
-}
-
-/** Returns the names under which the name format has stored the marks of a job. */
-export function findFormerNames(events: JobEvents): string[] {
-  return [...new Set(events.flatMap((event) => (event.id ? [] : event.name)))];
 }

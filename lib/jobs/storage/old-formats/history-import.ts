@@ -38,6 +38,7 @@ import { fromStoredEntry, type StoredEntry } from '../stored-entry.js';
  * - `heartbeat`, `finished`, `interrupted`: a loop still runs, has ended, or was cut off by a shutdown.
  * - `omitted`: a loop has skipped its call with the key of the event, and has found no mark for it.
  * - `due`, `called`: the time has passed, or a job has called the method for it.
+ * - `unneeded`: the work that the job names with `once` was done already.
  * - `unclear`: a process held the key that may have run the job without a trace.
  * - `exhausted`: all automatic attempts are used.
  * - `retry`, `resolved`: the decision of an operator.
@@ -50,6 +51,7 @@ type NoteKind =
   | 'omitted'
   | 'due'
   | 'called'
+  | 'unneeded'
   | 'unclear'
   | 'exhausted'
   | 'retry'
@@ -89,7 +91,7 @@ function importEvents(all: JobEvents, record: JobRecord, known: readonly Schedul
   if (events.length === 0) return { forgottenAt };
   const { kind } = record.label;
   const times = new Set([...findLatestTime(events), ...record.times.map(({ time }) => time)]);
-  const success = events.findLast(({ type, note }) => type === 'done' || note?.kind === 'unneeded');
+  const success = events.findLast((event) => event.type === 'done' || isNote(event, 'unneeded'));
   const decision = events.findLast((event) => isNote(event, 'retry', 'resolved'));
   return {
     forgottenAt,
