@@ -2,16 +2,18 @@ import { JOB_KINDS } from '../job-kind.js';
 import { loopVariantOf, type Job, type Repeat, type SchedulerScope, type TimedTick } from '../job.js';
 import type { OwnJob } from '../own-jobs.js';
 import { recordIdOf } from '../record/job-record.js';
-import { Loop, type SharedByLoops } from './loop.js';
-import { RequestedLoop } from './requested-loop.js';
+import { CallSteps } from './call-steps.js';
+import { Loop } from './loop.js';
+import { RequestedCallSteps, RequestedLoop } from './requested-loop.js';
 import { describeSharedCaller } from './run-messages.js';
-import { isFromMonitor, isRequestedLoop, type RunContext } from './run-steps.js';
+import { isFromMonitor, isRequestedLoop, type JobInvocation, type RunContext, type RunSteps } from './run-steps.js';
 
 /** The loops of this instance. A cron job has one for each method with `oncePerTick` that it calls. */
 export class Loops {
   /** The loops of each tick, by the ids of their records. */
   readonly #loops = new WeakMap<SchedulerScope, Map<string, Loop>>();
-  readonly #shared: SharedByLoops = { updates: new Set(), loggedTimes: new Map() };
+  /** The changes of records that are on their way to the store. */
+  readonly #updates = new Set<Promise<unknown>>();
   readonly #requested = new WeakMap<Repeat, RequestedLoop>();
 
   constructor(private readonly jobs: RunContext) {}
@@ -21,11 +23,6 @@ export class Loops {
     const loop = new RequestedLoop(this.jobs, own, tick);
     this.#requested.set(tick.repeat!, loop);
     return loop.run();
-  }
-
-  /** Returns undefined if the operator has asked for another method that the same cron job calls. */
-  findRequested(job: Job, repeat: Repeat): RequestedLoop | undefined {
-    return repeat.loop?.recordId === recordIdOf(job) ? this.#requested.get(repeat) : undefined;
   }
 
   /** Begins the loops that the code of this tick is known to have. Otherwise, a loop begins with its first call. */
@@ -42,20 +39,23 @@ export class Loops {
   }
 
   /**
-   * Returns the loop for a call. Undefined if the cron job is repeated for another method, and this method is outside
-   * of its own `catchUp`, so that its marks may be gone.
+   * Returns the steps for a call. Undefined if the cron job runs again for another method, and an operator has asked for
+   * that, or this method is outside of its own `catchUp`, so that its marks may be gone.
    */
-  join(job: Job, scope: SchedulerScope): Loop | undefined {
-    const { time, repeat } = scope.tick;
-    const isForOther = isFromMonitor(scope.tick) && repeat?.loop?.recordId !== recordIdOf(job);
+  join(call: JobInvocation): RunSteps | undefined {
+    const { job, scope } = call;
+    const { time, repeat } = scope!.tick;
+    const isForOther = isFromMonitor(scope!.tick) && repeat?.loop?.recordId !== recordIdOf(job);
+    if (isRequestedLoop(repeat))
+      return isForOther ? undefined : new RequestedCallSteps(this.jobs, call, this.#requested.get(repeat!)!);
     const isInWindow = this.jobs.history.now < time! + (job.catchUpMs ?? -Infinity);
-    return isForOther && !isInWindow ? undefined : this.#loopOf(job, scope);
+    return isForOther && !isInWindow ? undefined : new CallSteps(this.jobs, call, this.#loopOf(job, scope!));
   }
 
   /** Resolves when the records have the ends of all loops that have returned. */
   async settled(): Promise<void> {
     await Promise.resolve();
-    while (this.#shared.updates.size > 0) await Promise.all(this.#shared.updates);
+    while (this.#updates.size > 0) await Promise.all(this.#updates);
   }
 
   #loopOf(job: Job, scope: SchedulerScope): Loop {
@@ -67,6 +67,6 @@ export class Loops {
     const { name, variant } = job;
     if (variant !== undefined && this.jobs.ownJobs.host?.findCaller(variant)?.hasSharedName)
       this.jobs.warnOnce(describeSharedCaller(name, variant));
-    return new Loop(this.jobs, this.#shared, job, scope);
+    return new Loop(this.jobs, this.#updates, job, scope);
   }
 }

@@ -1,25 +1,29 @@
+import { LockShutdownError } from '../../common/errors.js';
 import type { HeldLock } from '../../locks/holding/held-lock.js';
 import { runWithLock } from '../../locks/lock-call.js';
 import { toLockSettings, type LockSettings } from '../../locks/lock.options.js';
 import { podName } from '../../stores/support/owner.js';
-import { holderOf } from '../job-identity.js';
-import type { CodeOutcome, TimedTick } from '../job.js';
+import { holderOf, markName } from '../job-identity.js';
+import type { CallOutcome, CodeOutcome, TimedTick } from '../job.js';
 import type { OwnJob } from '../own-jobs.js';
-import { withGivenUpRuns } from '../planning/given-up-runs.js';
-import { recordIdOf, type RequestedRun } from '../record/job-record.js';
+import { recordIdOf } from '../record/job-record.js';
 import { succeeded } from '../record/job-transitions.js';
-import { withTidyOutcomes } from '../record/outcome-transitions.js';
-import {
-  findRequest,
-  findRunningTimes,
-  findStartableRequests,
-  requestEnded,
-  requestStarted,
-} from '../record/requested-runs.js';
+import { findRequest, findRunningTimes, findStartableRequests, requestStarted } from '../record/requested-runs.js';
 import { isScheduledTime } from '../record/schedule-states.js';
 import type { EndState } from '../record/time-entry.js';
+import type { RecordedRun } from '../storage/job-events.js';
+import { toEvent } from '../storage/job-history.js';
 import { LoopCalls, type LoopCall } from './loop-calls.js';
-import type { RunContext } from './run-steps.js';
+import { endRequest } from './request-steps.js';
+import {
+  markIdOf,
+  type Ending,
+  type JobInvocation,
+  type RunContext,
+  type RunMarks,
+  type RunSteps,
+  type Started,
+} from './run-steps.js';
 
 /**
  * The run of a loop that an operator has asked for. Only one instance makes it, under a lock of its own. So the record
@@ -29,8 +33,6 @@ export class RequestedLoop {
   readonly calls = new LoopCalls();
   /** Each one resolves when a call is over. */
   readonly #openCalls = new Set<Promise<void>>();
-  /** The calls whose last try has not succeeded. */
-  readonly #problems = new Map<LoopCall, EndState>();
   #lock: HeldLock | undefined;
 
   constructor(
@@ -63,12 +65,11 @@ export class RequestedLoop {
   }
 
   /** Must be called before each call. Returns the function to call with its result. */
-  beginCall(call: LoopCall): (state: EndState) => void {
+  beginCall(key: string, call: LoopCall): (state: EndState) => void {
     const { promise, resolve } = Promise.withResolvers<void>();
     this.#openCalls.add(promise);
     return (state) => {
-      if (state === 'done') this.#problems.delete(call);
-      else this.#problems.set(call, state);
+      this.calls.ended(key, call, state);
       this.#openCalls.delete(promise);
       resolve();
     };
@@ -76,7 +77,7 @@ export class RequestedLoop {
 
   /** @throws LockUnavailableError if the start is not stored */
   async #runUnder(lock: HeldLock): Promise<void> {
-    const { records } = this.jobs;
+    const { history, records } = this.jobs;
     const { job, schedule } = this.own;
     const { time, repeat } = this.tick;
     this.#lock = lock;
@@ -84,7 +85,8 @@ export class RequestedLoop {
     const { record } = records.of(job);
     const waiting = findStartableRequests(record).find(({ requestedAt }) => requestedAt === repeat!.requestedAt);
     if (!waiting || findRunningTimes(record).length > 0 || lock.loss) return;
-    if (!isScheduledTime(record, schedule, time)) return this.#end(waiting, 'unscheduled');
+    if (!isScheduledTime(record, schedule, time))
+      return history.awaitWrite(endRequest(this.jobs, this.own, waiting, 'unscheduled'));
 
     const execution = {
       time,
@@ -95,27 +97,73 @@ export class RequestedLoop {
     const started = records.change(job, (current, now) => requestStarted(current, waiting, execution, now));
     const request = findRequest(started, time)!;
     await records.save(job);
-    await this.#end(request, await this.#fire());
+    const state = await this.#fire();
+    if (state === 'done') records.change(job, (current, now) => succeeded(current, schedule, now - request.at, now));
+    // The key is free only afterwards, because a request that runs without its lock counts as lost.
+    await history.awaitWrite(endRequest(this.jobs, this.own, request, state));
   }
 
   async #fire(): Promise<EndState> {
     const outcome = (await this.own.trigger.fire(this.tick)) as CodeOutcome | undefined;
     // The code can have started calls that it does not await.
     while (this.#openCalls.size > 0) await Promise.all(this.#openCalls);
-    const states = new Set(this.#problems.values());
     // With `waitForCompletion`, the scheduler calls no code while an earlier tick is open.
-    if (!outcome || this.loss || states.has('lost')) return 'lost';
+    if (!outcome || this.loss || this.calls.hasProblem('lost')) return 'lost';
     if (outcome.status === 'rejected' && this.jobs.stopped.aborted) return 'lost';
-    return outcome.status === 'rejected' || states.has('failed') ? 'failed' : 'done';
+    return outcome.status === 'rejected' || this.calls.hasProblem('failed') ? 'failed' : 'done';
+  }
+}
+
+/** The steps of one call of a loop that an operator has asked for. The history has each call, and the record only the loop. */
+export class RequestedCallSteps implements RunSteps {
+  readonly #work: LoopCall;
+  readonly #report: (state: EndState) => void;
+  #state: EndState | undefined;
+
+  constructor(
+    private readonly jobs: RunContext,
+    private readonly call: JobInvocation,
+    private readonly loop: RequestedLoop,
+  ) {
+    this.#work = loop.calls.identify(markIdOf(call) + call.keys[0], call.args);
+    this.#report = loop.beginCall(call.keys[0], this.#work);
   }
 
-  /** The key is free only afterwards, because a request that runs without its lock counts as lost. */
-  #end(request: RequestedRun, state: EndState | 'unscheduled'): Promise<void> {
-    const { history, records } = this.jobs;
-    const { job, schedule } = this.own;
-    if (state === 'done') records.change(job, (record, now) => succeeded(record, schedule, now - request.at, now));
-    records.change(job, (record, now) => withGivenUpRuns(requestEnded(record, request, state, now), schedule, now));
-    records.change(job, (record, now) => withTidyOutcomes(record, schedule, now));
-    return history.awaitWrite(history.inBackground(() => records.save(job)));
+  /** No other run has this name, so the marks of the regular run don't skip the call. */
+  nameMarks(time: number): RunMarks {
+    const { requestedAt } = this.loop.tick.repeat!;
+    const name = `${markName(markIdOf(this.call), time)} after ${requestedAt}, call ${this.#work.count}`;
+    return { names: [name], rememberForMs: 0 };
+  }
+
+  /** No other instance makes this call, so each holder of its key does other work. */
+  async isBehindItself(): Promise<boolean> {
+    return false;
+  }
+
+  async start(lock: HeldLock, run: RecordedRun): Promise<Started> {
+    const { history, workingTicks, stopped } = this.jobs;
+    const { job, tick, scope } = this.call;
+    const loss = this.loop.loss ?? lock.loss;
+    if (loss) throw loss;
+    // A shutdown waits for the lock of the loop, so it lets the further calls start.
+    if (!stopped.aborted) workingTicks.add(scope!);
+    const recorded = { ...run, nextTime: tick.nextTime };
+    void history.record(job.name, 'running', toEvent({ ...this.loop.own, job }, run.startedAt, recorded));
+    return { run: recorded, attempt: 1 };
+  }
+
+  async end({ state }: Ending): Promise<void> {
+    this.#state = state;
+  }
+
+  /** Only the loop itself can try the call again, and no mark must keep it from that. */
+  async markFailure(): Promise<void> {}
+
+  finish(outcome: CallOutcome): void {
+    if (outcome.type === 'threw' || outcome.type === 'refused') this.loop.calls.threw(this.#work);
+    if (outcome.type === 'refused') this.#report(outcome.error instanceof LockShutdownError ? 'lost' : 'failed');
+    // A call is skipped if the work that it names with `once` is done.
+    else this.#report(this.#state ?? 'done');
   }
 }
