@@ -1,13 +1,11 @@
 import type { JobInspector } from './job-inspector.js';
 import type { JobLabel } from '../job-identity.js';
-import type { JobContext } from '../job.js';
-import type { OwnJobs } from '../own-jobs.js';
 import { type JobRecord } from '../record/job-record.js';
 import { isSuperseded } from '../record/renamed-loops.js';
 import { toAttention, type Attention, type WatchedJob } from '../reporting/job-attention.js';
 import { toStatus, toUniqueNames, type JobState, type JobStatus } from '../reporting/job-status.js';
-import type { JobHistory } from '../storage/job-history.js';
-import type { JobRecords, KnownJob } from '../storage/job-records.js';
+import type { SharedState } from '../running/run-steps.js';
+import type { KnownJob } from '../storage/job-records.js';
 import { mapInSlices } from '../storage/slices.js';
 
 const MAX_AGE_MS = 55_000;
@@ -33,11 +31,8 @@ export class JobOverview {
   #validUntil = Number.NEGATIVE_INFINITY;
 
   constructor(
-    private readonly context: JobContext,
-    private readonly history: JobHistory,
-    private readonly records: JobRecords,
+    private readonly jobs: SharedState,
     private readonly inspector: JobInspector,
-    private readonly ownJobs: OwnJobs,
   ) {}
 
   /** Reads all jobs, which `recent` then returns for `validMs`. */
@@ -45,7 +40,7 @@ export class JobOverview {
     const states = await this.inspector.inspect();
     const prepared = await this.#prepare(states);
     this.#states = states;
-    this.#validUntil = this.context.runtime.clock.monotonic() + validMs;
+    this.#validUntil = this.jobs.context.runtime.clock.monotonic() + validMs;
     return this.#list(prepared);
   }
 
@@ -59,19 +54,19 @@ export class JobOverview {
 
   /** Reads the matching jobs with their whole history. Of the others it needs only the records, which decide the names. */
   async readMatching(matches: (label: JobLabel) => boolean): Promise<readonly ListedJob[]> {
-    const known = await this.records.load(undefined, { skipsArchive: true });
+    const known = await this.jobs.records.load(undefined, { skipsArchive: true });
     const wanted = known.filter(({ record }) => matches(record.label));
     if (wanted.length === 0) return [];
     this.#states = new Map(known.map(({ id, record, events, readAt }) => [id, { record, events, now: readAt }]));
     this.expire();
-    this.records.requestFullHistory();
+    this.jobs.records.requestFullHistory();
     return this.read(wanted);
   }
 
   /** Returns the jobs as they were up to a minute ago, so that frequent calls cost nothing. Never rejects. */
   async recent(): Promise<readonly WatchedJob[]> {
-    const now = this.context.runtime.clock.monotonic();
-    if (now >= this.#validUntil && !this.history.isPaused) {
+    const now = this.jobs.context.runtime.clock.monotonic();
+    if (now >= this.#validUntil && !this.jobs.history.isPaused) {
       this.#validUntil = now + MAX_AGE_MS;
       this.#reading = this.readAll().catch(() => undefined);
     }
@@ -109,9 +104,9 @@ export class JobOverview {
 
   #toListed({ id, name, state }: NamedJob): ListedJob {
     const status = toStatus(name, state);
-    const hasJob = this.ownJobs.find(id)?.switch?.isOn === true;
+    const hasJob = this.jobs.ownJobs.find(id)?.switch?.isOn === true;
     const attention = toAttention(state.record, status, hasJob, state.now);
-    return { id, ...state, status, attention: { ...attention, keptErrors: this.history.keptErrors.of(id) } };
+    return { id, ...state, status, attention: { ...attention, keptErrors: this.jobs.history.keptErrors.of(id) } };
   }
 }
 

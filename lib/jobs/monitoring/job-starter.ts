@@ -1,21 +1,24 @@
 import { JOB_KINDS } from '../job-kind.js';
-import type { JobContext, TimedTick } from '../job.js';
-import type { OwnJob, OwnJobs } from '../own-jobs.js';
+import type { TimedTick } from '../job.js';
+import type { OwnJob } from '../own-jobs.js';
 import { findObstacle } from '../planning/incomplete-run.js';
 import { IDLE_CHECK_MS } from '../schedule/job-periods.js';
 import { type Plan } from '../planning/job-planner.js';
 import { recordIdOf, type Obstacle } from '../record/job-record.js';
 import { blocked } from '../record/job-transitions.js';
 import { isKeptByJob } from '../running/own-min-hold.js';
-import type { JobRecords, KnownJob } from '../storage/job-records.js';
+import type { SharedState } from '../running/run-steps.js';
+import type { KnownJob } from '../storage/job-records.js';
 
 /** If the last attempt hangs on this instance, another instance usually starts the run within 5 s. */
 const HANGING_PATIENCE_MS = 10_000;
 /** This exceeds each normal delay of a start, such as the wait for another schedule. */
 const START_PATIENCE_MS = 120_000;
 
-/** Starts an execution on this instance. The promise resolves at its end. */
-export type FireJob = (own: OwnJob, tick: TimedTick) => Promise<unknown> | undefined;
+export interface StarterContext extends SharedState {
+  /** Starts an execution on this instance. The promise resolves at its end. */
+  fire(own: OwnJob, tick: TimedTick): Promise<unknown> | undefined;
+}
 
 /** Starts the executions that the planner asks for, and records it if a start that is due does not come. */
 export class JobStarter {
@@ -24,25 +27,19 @@ export class JobStarter {
   /** The executions of loops that this instance has started, and that have not ended. */
   readonly #openLoops = new Set<string>();
 
-  constructor(
-    private readonly context: JobContext,
-    private readonly records: JobRecords,
-    private readonly ownJobs: OwnJobs,
-    private readonly stopped: AbortSignal,
-    private readonly fire: FireJob,
-  ) {}
+  constructor(private readonly jobs: StarterContext) {}
 
   /**
    * Returns whether it has added an obstacle to the record.
    * @throws LockUnavailableError
    */
   async act({ id }: KnownJob, { start, due }: Plan): Promise<boolean> {
-    const own = this.ownJobs.find(id);
-    if (!own || !(start ?? due) || !(await this.canStart(own)) || this.stopped.aborted) {
+    const own = this.jobs.ownJobs.find(id);
+    if (!own || !(start ?? due) || !(await this.canStart(own)) || this.jobs.stopped.aborted) {
       this.#waits.delete(id);
       return false;
     }
-    const activity = this.ownJobs.activityOf(own.job);
+    const activity = this.jobs.ownJobs.activityOf(own.job);
     const isHanging = activity.locks.size > 0;
     if (start && !isHanging && this.#now >= activity.pausedUntil && own.trigger.switch()?.isOn) this.#fire(own, start);
     return due !== undefined && this.#noteWait(own, due, isHanging ? 'hanging' : 'unknown');
@@ -50,7 +47,7 @@ export class JobStarter {
 
   /** Whether this instance runs the job, and its key is free. */
   async canStart(own: OwnJob): Promise<boolean> {
-    return own.switch?.isOn === true && this.ownJobs.host!.isReady() && !(await this.#isBusy(own));
+    return own.switch?.isOn === true && this.jobs.ownJobs.host!.isReady() && !(await this.#isBusy(own));
   }
 
   /** Must be called if the store has not answered, which explains any delay. */
@@ -59,7 +56,7 @@ export class JobStarter {
   }
 
   get #now(): number {
-    return this.context.runtime.clock.monotonic();
+    return this.jobs.context.runtime.clock.monotonic();
   }
 
   #fire(own: OwnJob, start: TimedTick): void {
@@ -68,8 +65,8 @@ export class JobStarter {
     // While its first call waits for the store, the record can lack this execution, and the planner keeps asking for it.
     if (execution && this.#openLoops.has(execution)) return;
     // Another decorator may keep the tick from the method, and must not be called every few seconds.
-    this.ownJobs.activityOf(own.job).pausedUntil = this.#now + IDLE_CHECK_MS;
-    const ended = this.fire(own, start);
+    this.jobs.ownJobs.activityOf(own.job).pausedUntil = this.#now + IDLE_CHECK_MS;
+    const ended = this.jobs.fire(own, start);
     if (!execution) return;
     this.#openLoops.add(execution);
     void Promise.allSettled([ended]).then(() => this.#openLoops.delete(execution));
@@ -77,11 +74,11 @@ export class JobStarter {
 
   /** Whether any work holds the key of the job. A loop has other keys in each call, so only its own calls count. */
   async #isBusy({ job }: OwnJob): Promise<boolean> {
-    const hasHolder = (): boolean => [...this.ownJobs.activityOf(job).locks].some(({ loss }) => !loss);
+    const hasHolder = (): boolean => [...this.jobs.ownJobs.activityOf(job).locks].some(({ loss }) => !loss);
     if (hasHolder()) return true;
     const key = JOB_KINDS[job.kind].isLoop ? undefined : job.key;
-    const state = key === undefined ? undefined : await this.context.store.inspect?.(key);
-    return (state?.locked === true && !(await isKeptByJob(this.context, job, key!, state))) || hasHolder();
+    const state = key === undefined ? undefined : await this.jobs.context.store.inspect?.(key);
+    return (state?.locked === true && !(await isKeptByJob(this.jobs.context, job, key!, state))) || hasHolder();
   }
 
   #noteWait({ job }: OwnJob, due: NonNullable<Plan['due']>, reason: Obstacle['reason']): boolean {
@@ -90,8 +87,8 @@ export class JobStarter {
     const since = last?.start === start ? last.since : this.#now;
     this.#waits.set(id, { start, since });
     const isOver = this.#now - since >= (reason === 'hanging' ? HANGING_PATIENCE_MS : START_PATIENCE_MS);
-    if (!isOver || findObstacle(this.records.of(job).record, due)) return false;
-    this.records.change(job, (record, now) => blocked(record, due, reason, now));
+    if (!isOver || findObstacle(this.jobs.records.of(job).record, due)) return false;
+    this.jobs.records.change(job, (record, now) => blocked(record, due, reason, now));
     return true;
   }
 }

@@ -9,7 +9,8 @@ import type { Loops } from '../running/loops.js';
 type JobParts = MonitorContext & { readonly loops: Loops };
 
 /**
- * Records that the job has not run for `downtimeMs`, and makes all attempts that follow from that, without pauses.
+ * Records that the job has not run for `downtimeMs`, and makes all attempts that follow from that, without pauses. Tests of
+ * applications use this. Returns false if the scheduler does not run the job.
  * @param caller the cron job that calls the method, if the job is a loop
  */
 export async function simulateDowntime(

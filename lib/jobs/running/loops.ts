@@ -25,7 +25,10 @@ export class Loops {
     return loop.run();
   }
 
-  /** Begins the loops that the code of this tick is known to have. Otherwise, a loop begins with its first call. */
+  /**
+   * Must be called when the scheduler has started the code of a cron job. Begins the loops that this code is known to
+   * have. Otherwise, a loop begins with its first call.
+   */
   ticked(scope: SchedulerScope): void {
     const { time, isFalseStart, repeat } = scope.tick;
     const variant = loopVariantOf(scope.tick);

@@ -81,7 +81,7 @@ export class RequestedLoop {
     const { job, schedule } = this.own;
     const { time, repeat } = this.tick;
     this.#lock = lock;
-    await this.jobs.inspect([records.of(job)]);
+    await this.jobs.inspector.inspect([records.of(job)]);
     const { record } = records.of(job);
     const waiting = findStartableRequests(record).find(({ requestedAt }) => requestedAt === repeat!.requestedAt);
     if (!waiting || findRunningTimes(record).length > 0 || lock.loss) return;

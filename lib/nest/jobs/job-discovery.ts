@@ -28,10 +28,11 @@ export function findJobs(
     methodsOf(instance).flatMap((method) => (roleOf(method).kind ? describeJob(method, instance) : [])),
   );
   refuseRandomIds(descriptions);
-  for (const description of descriptions) jobs.identify(description);
+  for (const description of descriptions) jobs.identities.identify(description);
   for (const instance of instances) {
-    for (const method of methodsOf(instance))
-      if (roleOf(method).isCalledByLoop) jobs.addCalledMethod(toJob(jobs, method, instance));
+    const called = methodsOf(instance).filter((method) => roleOf(method).isCalledByLoop);
+    for (const job of called.map((method) => toJob(jobs, method, instance)))
+      jobs.ownJobs.calledMethods.set(job.id, job);
   }
   return scheduled.flatMap(({ instance, method: name, trigger }) => {
     const method = methodsOf(instance).find((each) => each.name === name);

@@ -53,7 +53,7 @@ export function toJob(
 ): Job {
   const { kind, isCalledByLoop, isWrapped, givenName } = roleOf(method);
   const job = {
-    ...jobs.identify(describeJob(method, instance)),
+    ...jobs.identities.identify(describeJob(method, instance)),
     key: keys?.inLock[0],
     ...(method.catchUp ?? { catchUpMs: undefined }),
     kind: kind!,

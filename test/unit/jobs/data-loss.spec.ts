@@ -242,7 +242,7 @@ describe('After the store has lost its data', () => {
     const error = new LockUnavailableError('billing', [{ node: 'redis', reason: 'in quarantine', untilMs }]);
     const inspect = jest.spyOn(world.memory, 'inspect').mockRejectedValue(error);
     // A restart of the store ends the connection, so the instance reads all jobs.
-    witness.app.get(LockManager).scheduledJobs.storeReturned();
+    witness.app.get(LockManager).scheduledJobs.monitor.checkAll();
     await pass(3000);
     expect((await world.memory.readLogs()).size).toBeGreaterThan(0);
     await passUntil(untilMs, -1);

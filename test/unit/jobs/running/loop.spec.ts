@@ -114,7 +114,7 @@ describe('The outcome of a loop', () => {
     await pass(12_000);
     const tick = { time: Number(DUE), nextTime: Infinity, schedule: DAILY, caller: 'Tasks.tick', ...changes };
     const ended = Promise.resolve({ status: 'fulfilled', value: undefined } as const);
-    app.get(LockManager).scheduledJobs.ticked({ type: 'scheduler', tick, ended });
+    app.get(LockManager).scheduledJobs.loops.ticked({ type: 'scheduler', tick, ended });
     await pass(1000);
     expect((await status()).incomplete?.result).toBe(result);
   });
