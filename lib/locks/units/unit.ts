@@ -119,9 +119,12 @@ export function runInUnits<T>(units: Units, work: () => T): T {
 
 /** Replaces the units of the same class that it doesn't need. Otherwise, work that starts its next round would keep all rounds. */
 function withInnermost(unit: Unit): Units {
+  const around = currentUnits();
+  // Each request of the application passes here, also without a lock.
+  if (around.length === 0) return [unit];
   const isNeeded = (outer: Unit): boolean =>
     outer.constructor !== unit.constructor ||
     (outer.isOpen && ((outer.handle ?? outer.keeper) !== undefined || hasHandle(outer))) ||
     (outer.isDetached === true && !unit.isDetached);
-  return [unit, ...currentUnits().filter(isNeeded)];
+  return [unit, ...around.filter(isNeeded)];
 }
