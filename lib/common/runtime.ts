@@ -90,6 +90,8 @@ const LONGEST_DELAY_MS = 2 ** 31 - 1;
 function timersOf(functions: () => Pick<typeof real, 'setTimeout' | 'clearTimeout'>, now: () => number): Timers {
   const start: Timers['start'] = (callback, delayMs, keepAlive = false) => {
     if (delayMs > LONGEST_DELAY_MS) return startLong(callback, delayMs, keepAlive);
+    // A deadline can have passed already, and Node warns of a negative delay.
+    if (delayMs < 0) return start(callback, 0, keepAlive);
     const { setTimeout, clearTimeout } = functions();
     let state = 'starting' as 'starting' | 'started' | 'skipped';
     const fire = (): void => {

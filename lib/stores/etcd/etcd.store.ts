@@ -404,7 +404,7 @@ export class EtcdStore implements LockStore {
       own.removal = this.#repeatOnFailure(() => this.#remove(own.key, own.value)).catch(() => undefined);
       void own.removal.then(() => this.#forget(own));
     };
-    const own: OwnLock = { ...lock, cancelTimer: this.runtime.timers.start(onEnd, Math.max(0, lock.end.remaining)) };
+    const own: OwnLock = { ...lock, cancelTimer: this.runtime.timers.start(onEnd, lock.end.remaining) };
     this.#ownLocks.set(own.key, own);
   }
 

@@ -183,15 +183,6 @@ describe('EtcdStore, if the process that has released a key with `minHold` is go
   });
 });
 
-it('EtcdStore starts no timer with a negative delay after a late answer, because Node.js warns about that', async () => {
-  const key = lab.key();
-  const runtime = { ...systemRuntime, timers: { start: jest.fn(systemRuntime.timers.start) } };
-  const store = await lab.open({}, runtime);
-  await grant(store, key, 'a');
-  expect(await store.release(key, 'a', 0.001)).toBe(true);
-  expect(runtime.timers.start.mock.calls.filter(([, delayMs]) => delayMs < 0)).toEqual([]);
-});
-
 describe('EtcdStore, if a renewal arrives late,', () => {
   it('does not shorten a lock that was renewed again', async () => {
     const key = lab.key();
