@@ -1,6 +1,6 @@
 import { DEFAULT_ATTEMPTS } from '../../catch-up.options.js';
 import { holderOf } from '../../job-identity.js';
-import { JOB_KINDS, RUN_LEASE_MS, type JobKind } from '../../job-kind.js';
+import { JOB_KINDS, RUN_LEASE_MS } from '../../job-kind.js';
 import {
   CLOCK_TOLERANCE_MS,
   scheduleIdOf,
@@ -10,6 +10,7 @@ import {
   type ScheduleName,
 } from '../../record/job-record.js';
 import type { Span } from '../../record/span.js';
+import { lockKeyOf } from '../../record/time-entry.js';
 import {
   keyOf,
   runsOf,
@@ -71,14 +72,14 @@ export function importHistory(
   const forgetting = all.findLastIndex(({ type }) => type === 'forgotten');
   const unrecorded = all.slice(Math.max(0, forgetting)).filter(({ recorded }) => !recorded || !isStored);
   const schedules = [...(own ? [own] : []), ...record.schedules];
-  return unrecorded.length > 0 ? [importEvents(unrecorded, record.label.kind, schedules, now)] : [];
+  return unrecorded.length > 0 ? [importEvents(unrecorded, record, schedules, now)] : [];
 }
 
 /**
- * Returns the schedules, the last decision, and the latest time.
+ * Returns the schedules, the last decision, the latest time, and the times that the record has.
  * @param known schedules with their time zones, which the name format does not record
  */
-function importEvents(all: JobEvents, kind: JobKind, known: readonly ScheduleName[], now: number): RecordPart {
+function importEvents(all: JobEvents, record: JobRecord, known: readonly ScheduleName[], now: number): RecordPart {
   const zones = [...known, ...all.map(({ schedule, zone }) => ({ text: schedule, zone }))];
   const events = all
     .filter(({ type, at }) => type !== 'forgotten' && at <= now + CLOCK_TOLERANCE_MS)
@@ -88,13 +89,15 @@ function importEvents(all: JobEvents, kind: JobKind, known: readonly ScheduleNam
     }));
   const forgottenAt = all[0]?.type === 'forgotten' ? Math.min(all[0].at + 1, events[0]?.at ?? Infinity) : 0;
   if (events.length === 0) return { forgottenAt };
+  const { kind } = record.label;
+  const times = new Set([...findLatestTime(events), ...record.times.map(({ time }) => time)]);
   const success = events.findLast((event) => event.type === 'done' || isNote(event, 'unneeded'));
   const decision = events.findLast((event) => isNote(event, 'retry', 'resolved'));
   return {
     forgottenAt,
     schedules: importSchedules(events),
-    times: findLatestTime(events)
-      .flatMap((time) => (JOB_KINDS[kind].isLoop ? importCalls(events, time) : importRun(events, time)))
+    times: [...times]
+      .flatMap((time) => (JOB_KINDS[kind].isLoop ? importCalls(events, time, record) : importRun(events, time)))
       .map((entry) => fromStoredEntry(entry, kind)),
     success: success && { at: success.at, overdueAt: success.overdueAt },
     decision: decision && {
@@ -215,7 +218,7 @@ function importTimeWithoutRun(events: JobEvents, time: number): StoredEntry[] {
 }
 
 /** Returns the entry of the loop, and those of its calls that have, or have had, a problem. */
-function importCalls(events: JobEvents, time: number): StoredEntry[] {
+function importCalls(events: JobEvents, time: number, record: JobRecord): StoredEntry[] {
   const runs = runsOf(events).filter(({ run }) => timeOf(run) === time);
   const [gaps, closings] = [notesOf(events, time, 'omitted'), notesOf(events, time, 'marked')];
   const source = runs.at(-1) ?? gaps.at(-1);
@@ -231,7 +234,11 @@ function importCalls(events: JobEvents, time: number): StoredEntry[] {
   const isDone = (key: string | undefined): boolean => calls.some((call) => call.key === key && call.state === 'done');
   const problems = [...omitted, ...calls.filter(({ state }) => state !== 'done')].filter(({ key }) => !isDone(key));
   const lastSign = notesOf(events, time, 'heartbeat', 'interrupted').at(-1);
-  if (!lastSign || notesOf(events, time, 'finished').length > 0) return [{ ...base, state: 'done' }, ...problems];
+  const ends = calls.filter(
+    ({ key, state }) => state === 'done' && record.times.some((entry) => lockKeyOf(entry) === key),
+  );
+  if (!lastSign || notesOf(events, time, 'finished').length > 0)
+    return [{ ...base, state: 'done' }, ...problems, ...ends];
   const aliveUntil = lastSign.at + (isNote(lastSign, 'heartbeat') ? RUN_LEASE_MS : 0);
-  return [{ ...base, at: lastSign.at, state: 'running', aliveUntil }, ...problems];
+  return [{ ...base, at: lastSign.at, state: 'running', aliveUntil }, ...problems, ...ends];
 }
