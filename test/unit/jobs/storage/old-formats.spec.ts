@@ -135,6 +135,14 @@ describe('The import of a history', () => {
     expect(importOf([note(kind, time), note('due')])?.times).toMatchObject([{ time: T, state }]);
   });
 
+  it('completes an earlier time that the record still has as failed, as after a rollback', () => {
+    const runs = [T - DAY, T].map((time, index) =>
+      event('done', { at: time, run: { ...RUN, token: 20 + index, startedAt: time, scheduledAt: time } }),
+    );
+    const stale = record({ times: [entry('failed', { time: T - DAY })] });
+    expect(importOf(runs, stale)?.times).toContainEqual(expect.objectContaining({ time: T - DAY, state: 'done' }));
+  });
+
   it('takes a loop for alive until the lease of its last heartbeat ends', () => {
     const events = [event('running', { run: RUN, mode: 'called' }), note('heartbeat')];
     expect(importOf(events, record({}, { kind: 'called' }))?.times).toMatchObject([{ aliveUntil: T + RUN_LEASE_MS }]);
