@@ -5,7 +5,7 @@ import { currentUnits } from '../locks/units/unit.js';
 import { toClaim, type FenceOptions, type FencingLock, type ResourceAndToken } from './fence.js';
 import type { MysqlPool } from './libraries/mysql2.js';
 import type { SqlPool } from './libraries/pg.js';
-import type { SqliteDatabase } from './sql-session.js';
+import type { SqliteDatabase, SqlTransaction } from './sql-session.js';
 import type { Request } from './transactions/guarded-transaction.js';
 import { joinOrRun } from './transactions/nesting.js';
 
@@ -22,14 +22,17 @@ export interface FencedTransactionOptions extends FenceOptions {
   readonly [libraryOption: string]: any;
 }
 
-/** The main object of TypeORM, Prisma, Knex, Drizzle, Kysely, Sequelize, MikroORM, postgres.js, PGlite or Mongoose. */
+/** A pool, the main object of a database library, or the transaction that an outer `fencedTransaction` has provided. */
 export type TransactionalDatabase =
+  | SqlPool
+  | MysqlPool
+  | SqlTransaction
   | { readonly transaction: unknown }
   | { readonly $transaction: unknown }
   | { readonly transactional: unknown }
   | { readonly em: { readonly transactional: unknown } }
   | { readonly begin: unknown }
-  | { readonly query: unknown; readonly release: unknown }
+  | { readonly inTransaction: unknown }
   | { readonly connection: { readonly startSession: unknown } };
 
 /** The type of the transaction that the library of `Db` passes to a callback. */
@@ -61,7 +64,7 @@ export type TransactionOf<Db> =
                         ? Kysely
                         : Db extends { transaction(callback: (tx: infer Other) => any): any }
                           ? Other
-                          : Db; // The connection that the work of an outer call has got
+                          : Db; // The transaction that the work of an outer call has got
 
 /**
  * Runs `callback` in a database transaction, unless a later holder of the lock has already claimed its keys in that
@@ -83,10 +86,7 @@ export type TransactionOf<Db> =
  * @throws FencedTransactionError if the transaction has ended or failed, and `callback` has continued.
  * @throws LockOptionsError for invalid arguments, and if the table of `fencingSchemaSql()` is missing.
  */
-export async function fencedTransaction<
-  Db extends TransactionalDatabase | SqlPool | MysqlPool | SqliteDatabase,
-  Result,
->(
+export async function fencedTransaction<Db extends TransactionalDatabase, Result>(
   db: Db,
   lock: FencingLock | ResourceAndToken | undefined,
   callback: (tx: TransactionOf<Db>) => PromiseLike<Result> | Result,

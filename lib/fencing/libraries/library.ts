@@ -112,7 +112,7 @@ export function isolationClause(options: LibraryOptions): string | undefined {
 export function unsupportedDatabase(db: unknown, problem = ''): LockOptionsError {
   const remedy =
     'give a pool of pg or mysql2, a database of better-sqlite3, or the main object of TypeORM, Prisma, Knex, Drizzle, Kysely, Sequelize, MikroORM, postgres.js or Mongoose. ' +
-    `With other libraries, call \`claimFence\` at the start of their transaction. ${MOCK_ADVICE}`;
+    `In a transaction that you have begun, also with another library, call \`claimFence\` first instead. ${MOCK_ADVICE}`;
   return new LockOptionsError('pool', db, problem + remedy);
 }
 
