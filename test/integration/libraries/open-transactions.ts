@@ -30,7 +30,7 @@ interface Setup extends ModuleMetadata {
   savepoint(tx: any, work: (tx: any) => Promise<unknown>): Promise<unknown>;
   /** Begins a second transaction inside of the current one. */
   requireNew?(work: (tx: any) => Promise<unknown>): Promise<unknown>;
-  readonly passesArgument?: boolean;
+  readonly passesArgument?: true | 'in a field';
 }
 
 class Wallets {
@@ -79,7 +79,7 @@ const SETUPS = {
     passesArgument: true,
   }),
 
-  /** The database is only in a service. Prisma has an extension, and the transaction of Kysely is a copy. */
+  /** The database is only in a service. Prisma has an extension, and the transaction of Kysely is a copy. The argument is `{ transaction }`. */
   'argument from a service': (): Setup => {
     const db = client.root.$extends?.({}) ?? client.root;
     const copy = (tx: any): unknown => tx.withoutPlugins?.() ?? tx;
@@ -88,7 +88,7 @@ const SETUPS = {
       transaction: (work, options) => client.own((tx) => work(copy(tx)), options, db),
       savepoint: (tx, work) => client.nest(tx, work),
       requireNew: (work) => client.own(work),
-      passesArgument: true,
+      passesArgument: 'in a field',
     };
   },
 
@@ -285,7 +285,8 @@ export async function run<T>(program: (wallets: Wallets, locks: LockManager) => 
 
 const idle: Work = async () => undefined;
 const rollBack: Work = () => Promise.reject(new Error('Roll back.'));
-export const given = (tx: unknown): unknown => setup.passesArgument && tx;
+export const given = (tx: unknown): unknown =>
+  setup.passesArgument === 'in a field' ? { transaction: tx } : setup.passesArgument && tx;
 
 function ignoreRollback(error: Error): void {
   if (error.message !== 'Roll back.') throw error;

@@ -55,6 +55,15 @@ describe('The search for a transaction', () => {
     expect(touch).not.toHaveBeenCalled();
   });
 
+  it.each(['transaction', 'tx', 'trx', 'session', 'queryRunner', 'manager', 'entityManager', 'em', 'client'])(
+    'finds one in the field `%s` of an argument',
+    async (field) => {
+      const { wallets, locks } = start();
+      await wallets.add(idle, { session: { user: 7 }, client: 'web', [field]: new FakeTransaction() });
+      expect(await locks.isLocked('wallet')).toBe(true);
+    },
+  );
+
   it('fails no call if a library throws', async () => {
     const { wallets } = start();
     expect(await wallets.add(() => 'saved', { queryBuilder: fail, isCompleted: fail })).toBe('saved');
