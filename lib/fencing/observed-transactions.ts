@@ -10,8 +10,8 @@ import { guardedTransactions } from './transactions/guarded-transaction.js';
 import type { ObservedTransaction } from './transactions/transaction-watch.js';
 import { readProvided, UNSEEN } from './transactions/watching.js';
 
-/** As in `{ transaction }`, `request.tx` or a repository of TypeORM. A look at all fields would be slow for large data. */
-const USUAL_FIELDS = ['transaction', 'tx', 'trx', 'session', 'queryRunner', 'manager', 'entityManager', 'em', 'client'];
+/** As in `{ transaction }` or `request.tx`. A look at all fields of an argument would be slow for large data. */
+const USUAL_FIELDS = ['transaction', 'tx', 'trx', 'session', 'manager', 'entityManager', 'em', 'client'];
 
 const UNSEEN_END =
   "its library doesn't show the end of that transaction, so the next holder could read the data before the commit. " +
@@ -26,12 +26,10 @@ export function requireEnd(transaction: ObservedTransaction): ObservedTransactio
   };
 }
 
-/** Returns the transactions among the arguments of a call. */
+/** Returns the transactions among the arguments of a call and their fields, also those that have ended. */
 export function findInArguments(args: readonly unknown[]): ObservedTransaction[] {
-  return args
-    .filter(isObject)
-    .map((argument) => findTransaction(argument, readTransaction))
-    .filter((found) => found !== undefined);
+  const fields = args.filter(isInspectable).flatMap((each) => USUAL_FIELDS.map((name) => readValue(each, name)));
+  return [...args, ...fields].filter(isObject).flatMap((value) => findTransaction(value, readTransaction) ?? []);
 }
 
 /** Returns a function that asks these providers for the transactions of the running code. */
@@ -71,15 +69,14 @@ export function readKnownTransaction(tx: object): ObservedTransaction {
   return found?.watch ? found : (readProvided(tx) ?? found ?? UNSEEN);
 }
 
-/** Returns the transaction of any object, or of its fields. It runs no getter or method of an object that it doesn't recognize. */
+/** Returns the transaction of any object. It runs no getter or method of an object that it doesn't recognize. */
 export function readTransaction(value: object): ObservedTransaction | undefined {
-  const fields = isInspectable(value) ? USUAL_FIELDS.map((name) => readValue(value, name)) : [];
-  for (const object of [value, ...fields.filter(isObject)]) {
-    const canInspect = isInspectable(object);
-    const source = SOURCES.find((each) => each.read && (canInspect || each.isProxy) && matches(each, object));
-    if (source) return source.read!(object, readKnownTransaction);
-  }
-  return undefined;
+  const canInspect = isInspectable(value);
+  const source = SOURCES.find((each) => each.read && (canInspect || each.isProxy) && matches(each, value));
+  if (source) return source.read!(value, readKnownTransaction);
+  // In TypeORM, a repository of a transaction and the event of a subscriber have the runner.
+  const runner = canInspect && readValue(value, 'queryRunner');
+  return isInspectable(runner) && runner !== value ? readTransaction(runner) : undefined;
 }
 
 function matches({ methods, isProxy: needsProxy }: Source, object: object): boolean {
@@ -87,8 +84,10 @@ function matches({ methods, isProxy: needsProxy }: Source, object: object): bool
 }
 
 function findTransaction(value: object, read: typeof readTransaction): ObservedTransaction | undefined {
-  const guarded = guardedTransactions.get(value)?.observed;
-  return guarded ?? (mockedLibraries.has(value) ? undefined : ignoringErrors(() => read(value)));
+  return (
+    guardedTransactions.get(value)?.observed ??
+    (mockedLibraries.has(value) ? undefined : ignoringErrors(() => read(value)))
+  );
 }
 
 /** Looks only at the class, because the `instrument` of an application puts each provider into a Proxy. */

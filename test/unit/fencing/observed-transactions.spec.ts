@@ -3,8 +3,8 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { Module } from '@nestjs/common';
 import { LazyModuleLoader } from '@nestjs/core';
 import { Test } from '@nestjs/testing';
-import { DistributedLockModule, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
-import { withLocks } from 'nestjs-fenced-lock/testing';
+import { DistributedLockModule, fencedTransaction, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
+import { mockFences, withLocks } from 'nestjs-fenced-lock/testing';
 import { createProviderSearch } from '../../../lib/fencing/observed-transactions.js';
 import { FakeTransaction } from '../../integration/nest/fake-transaction.js';
 import { manualLocks } from '../../support/locks/manual-locks.js';
@@ -28,7 +28,7 @@ describe('The search for a transaction', () => {
     throw new Error('Not now.');
   };
 
-  it('runs no getter or method of other objects, and no trap but `has` of an argument', async () => {
+  it('runs no getter or method of other objects, and no trap but `has` of an argument, also beside one that has ended', async () => {
     const { wallets, locks } = start();
     const touch = jest.fn(fail);
     const getters = Object.defineProperties({}, { queryRunner: { get: touch }, $with: { get: touch } });
@@ -59,10 +59,23 @@ describe('The search for a transaction', () => {
     'finds one in the field `%s` of an argument',
     async (field) => {
       const { wallets, locks } = start();
-      await wallets.add(idle, { session: { user: 7 }, client: 'web', [field]: new FakeTransaction() });
+      const ended = Object.assign(new FakeTransaction(), { isTransactionActive: false });
+      await wallets.add(idle, { session: ended, queryRunner: ended, client: 'web', [field]: new FakeTransaction() });
       expect(await locks.isLocked('wallet')).toBe(true);
     },
   );
+
+  it('takes a guarded transaction in a field for what it is, also if its library shows no end', async () => {
+    const { wallets, locks } = start();
+    const [db, tx] = [{ transaction: undefined }, { session: {}, $with: fail, rollback: fail }];
+    mockFences(db, tx);
+    await fencedTransaction(db, { resource: 'order', token: 1 }, async () => {
+      await wallets.add(idle, { tx });
+      expect(await locks.isLocked('wallet')).toBe(true);
+    });
+    await wallets.add(idle, { tx });
+    expect(await locks.isLocked('wallet')).toBe(false);
+  });
 
   it('fails no call if a library throws', async () => {
     const { wallets } = start();
