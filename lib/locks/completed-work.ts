@@ -67,7 +67,7 @@ export class CompletedWork {
   /**
    * Marks the work of a held lock as done. While the store does not answer, tries again for the ttl of the lock.
    * @param keys those of the work, if it has borrowed them from `lock`
-   * @param onRepeat called before each further attempt
+   * @param onRepeat called before the requests that follow a failed one
    * @returns false if the lock is not held any more
    * @throws LockUnavailableError if the store has not confirmed the mark
    */
@@ -78,7 +78,11 @@ export class CompletedWork {
     keys = lock.keys,
     onRepeat?: () => void,
   ): Promise<boolean> {
-    return this.writeForTtl(lock, () => this.#writeMarks(keys, ownerOf(lock, keys[0]), work, settings), onRepeat);
+    return this.writeForTtl(
+      lock,
+      () => this.#writeMarks(keys, ownerOf(lock, keys[0]), work, settings, onRepeat),
+      onRepeat,
+    );
   }
 
   /** Repeats a request that writes marks, under the rules of `add`. */
@@ -152,7 +156,13 @@ export class CompletedWork {
     return exists;
   }
 
-  async #writeMarks(lockedKeys: Keys, owner: string, work: string, settings: LockSettings): Promise<boolean> {
+  async #writeMarks(
+    lockedKeys: Keys,
+    owner: string,
+    work: string,
+    settings: LockSettings,
+    onRepeat?: () => void,
+  ): Promise<boolean> {
     const keys = keysOfWork(lockedKeys, settings);
     const store = this.capabilities.require('marks');
     const write = (marks: readonly Mark[]): Promise<boolean> =>
@@ -160,6 +170,8 @@ export class CompletedWork {
     const { spelling, own, plain } = planMarks(keys, work, settings);
     if (spelling.length > 0 && !(await write(spelling))) return false;
     const isOwner = await write(own).catch(async (error: unknown) => {
+      // A silent store would let the next request run into a second timeout.
+      onRepeat?.();
       const exact = own.at(-1)!;
       // A store can have a mark that it can't confirm, as Redis does while a replica is down. One key needs both marks.
       if (keys.length === 1 && plain.length > 0 && (await store.isDone(keys[0], exact.name))) {

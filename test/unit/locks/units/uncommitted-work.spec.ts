@@ -212,6 +212,16 @@ describe('Work with `once` in a transaction', () => {
     expect([await locks.isDone('a', 'pay'), await locks.isLocked('a')]).toEqual([true, false]);
   });
 
+  it('does not delay the commit for the read that follows a failed marker', async () => {
+    const { call, runtime, store, tx } = start();
+    await call([tx], 'a', once('pay'));
+    store.fail('markDone', 'reject');
+    store.fail('isDone', 'hang');
+    const commit = watch(tx.commit());
+    await runtime.advance(0);
+    expect(commit.outcome).not.toBe('pending');
+  });
+
   it.each([true, false])('follows a transaction that only its claim shows (commit: %s)', async (commits) => {
     const { call, locks, tx } = start();
     for (const [key, around] of Object.entries({ a: [], b: [tx] })) {
