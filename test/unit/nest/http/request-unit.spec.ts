@@ -12,6 +12,13 @@ import { eventually } from '../../../support/eventually.js';
 setFlagsFromString('--expose-gc');
 const collectGarbage = runInNewContext('gc') as () => void;
 
+interface Received {
+  response: WeakRef<ServerResponse>;
+  context: AsyncResource;
+  end: () => Promise<unknown>;
+  disconnect: () => Promise<unknown>;
+}
+
 const findOpenRequest = () => currentUnits().find(({ awaitedAs, isOpen }) => awaitedAs === 'request' && isOpen);
 
 describe('Open requests', () => {
@@ -25,14 +32,18 @@ describe('Open requests', () => {
   afterEach(() => void server.close());
 
   /** Sends a request. `context` stands for a timer that its handler has started. */
-  function receive(): Promise<{ response: WeakRef<ServerResponse>; context: AsyncResource; end(): Promise<unknown> }> {
+  function receive(): Promise<Received> {
     const request = get({ host: '127.0.0.1', port: (server.address() as AddressInfo).port, agent: false });
-    request.on('response', (response) => response.resume());
+    request.on('response', (response) => response.resume()).on('error', () => {});
     return new Promise((resolve) => {
       server.once('request', (_, strong: ServerResponse) => {
         const response = new WeakRef(strong);
         const end = () => once(response.deref()!.end(), 'close');
-        resolve({ response, context: new AsyncResource('timer'), end });
+        const disconnect = () => {
+          request.destroy();
+          return once(response.deref()!, 'close');
+        };
+        resolve({ response, context: new AsyncResource('timer'), end, disconnect });
       });
     });
   }
@@ -49,9 +60,27 @@ describe('Open requests', () => {
     await late.end();
   });
 
-  it('lets a timer keep no answered request', async () => {
-    const { response, context, end } = await receive();
+  it('still knows the code of a request whose client has left', async () => {
+    const { response, context, disconnect } = await receive();
+    const strong = response.deref()!;
+    await disconnect();
+    expect(context.runInAsyncScope(() => runsForRequest(strong))).toBe(true);
+    expect(runsForRequest(strong)).toBe(false);
+  });
+
+  it.each([
+    [10, 11],
+    [0, 0],
+  ])('adds its own listener to a limit of %d listeners', async (limit, expected) => {
+    server.prependListener('request', (_, response) => response.setMaxListeners(limit));
+    const { response, end } = await receive();
+    expect([response.deref()!.listenerCount('close'), response.deref()!.getMaxListeners()]).toEqual([1, expected]);
     await end();
+  });
+
+  it.each(['end', 'disconnect'] as const)('lets a timer keep no request after its %s', async (ending) => {
+    const { response, context, [ending]: finish } = await receive();
+    await finish();
     await eventually(() => {
       collectGarbage();
       expect(response.deref() === undefined).toBe(true);
