@@ -11,7 +11,8 @@ import { LOADS, ROUND_TRIPS_MS, STORES, WORK_MS, type Load, type Store } from '.
 const THIS_BUILD = new URL('../../dist/esm/index.js', import.meta.url).href;
 const SAMPLE_MS = 2000;
 const ROUNDS = 3;
-const MOST_REPEATS = 9;
+const REPEATS_OF_CERTAIN_MARK = 4;
+const MOST_REPEATS = 69;
 const ANSWER_TIMEOUT_MS = 120_000;
 const WITHOUT_CHANNELS = ['--user', 'default', 'on', 'nopass', '~*', 'resetchannels', '+@all'];
 
@@ -89,7 +90,9 @@ async function compareLoad(builds: readonly ChildProcess[], load: Load, scale: S
     return compareSamples(before, after);
   };
   let row = await addRounds();
-  // A mark may be chance, because a few failed calls can cause it. The earlier rounds still count.
-  for (let repeats = 0; row.isWorse && repeats < MOST_REPEATS; repeats++) row = await addRounds();
+  // A mark may be chance, because calls fail seldom and in groups. The earlier rounds still count.
+  for (let repeats = 0; row.isWorse && repeats < (row.isCertain ? REPEATS_OF_CERTAIN_MARK : MOST_REPEATS); repeats++) {
+    row = await addRounds();
+  }
   return row;
 }

@@ -20,6 +20,8 @@ interface ComparedColumn extends Column {
 type Figures = Readonly<Record<'requests' | 'failed' | 'perSecond' | 'smallestShare', number>>;
 
 export const TOLERANCE = 0.2;
+/** A row is looked at many times, so the usual two standard errors would often be reached by chance. */
+const CERTAIN_STANDARD_ERRORS = 4;
 export const MARK = '⚠';
 export const COLUMNS: readonly ComparedColumn[] = [
   { key: 'requests', head: 'requests for each grant', digits: 2, better: 'lower', noise: 0 },
@@ -31,12 +33,15 @@ export const COLUMNS: readonly ComparedColumn[] = [
 export interface ComparedRow {
   readonly figures: Readonly<Record<string, string>>;
   readonly isWorse: boolean;
+  /** Whether a mark is so far beyond the scatter of the samples that chance does not explain it. */
+  readonly isCertain: boolean;
 }
 
 /** Returns a cell for each column, with the figures of both builds, and a mark if the second one is worse. */
 export function compareSamples(before: readonly Sample[], after: readonly Sample[]): ComparedRow {
   const figures: Record<string, string> = {};
   let isWorse = false;
+  let isCertain = false;
   for (const column of COLUMNS) {
     const [earlier, present] = [figuresOf(before)[column.key], figuresOf(after)[column.key]];
     const loss = column.better === 'lower' ? present - earlier : earlier - present;
@@ -44,8 +49,16 @@ export function compareSamples(before: readonly Sample[], after: readonly Sample
     const text = `${figureText(earlier, column)} → ${figureText(present, column)}`;
     figures[column.key] = isMarked ? `**${text}** ${MARK}` : text;
     isWorse ||= isMarked;
+    const scatter = Math.hypot(standardError(before, column), standardError(after, column));
+    isCertain ||= isMarked && loss > CERTAIN_STANDARD_ERRORS * scatter;
   }
-  return { figures, isWorse };
+  return { figures, isWorse, isCertain };
+}
+
+function standardError(samples: readonly Sample[], { key }: ComparedColumn): number {
+  const values = samples.map((sample) => figuresOf([sample])[key]);
+  const mean = sum(values) / values.length;
+  return Math.sqrt(sum(values.map((value) => (value - mean) ** 2))) / values.length;
 }
 
 /** Uses totals, because a median would hide a stall that only some samples have. */

@@ -18,6 +18,15 @@ describe('The comparison with a release', () => {
     expect(isWorse).toBe(marked.length > 0);
   });
 
+  it.each([
+    [30, false],
+    [300, true],
+  ])('says after %d samples about rare failures that have tripled: certain is %s', (length, isCertain) => {
+    const failing = (period: number) =>
+      Array.from({ length }, (_, n) => ({ ...USUAL, failedCalls: n % period ? 0 : 4 }));
+    expect(compareSamples(failing(15), failing(5))).toMatchObject({ isWorse: true, isCertain });
+  });
+
   it('shows a stall that only one sample has', () => {
     const { figures } = compareSamples([USUAL, USUAL, USUAL], [USUAL, { ...USUAL, grants: [5, 5] }, USUAL]);
     expect(figures['perSecond']).toBe(`**100 → 70** ${MARK}`);
