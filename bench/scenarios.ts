@@ -33,12 +33,14 @@ export const SCENARIOS: readonly Scenario[] = [
   },
   {
     name: 'routes-express',
+    isCited: true,
     nodes: 1,
     skipInSmoke: true,
     run: async (settings) => (await import('./scenarios/routes.js')).measureRoutes(settings, 'Express'),
   },
   {
     name: 'routes-fastify',
+    isCited: true,
     nodes: 1,
     run: async (settings) => (await import('./scenarios/routes.js')).measureRoutes(settings, 'Fastify'),
   },
