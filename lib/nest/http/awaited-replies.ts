@@ -1,8 +1,8 @@
 import type { HttpAdapterHost } from '@nestjs/core';
-import { patch, type Around } from '../../common/patch.js';
+import { patch } from '../../common/patch.js';
 import { findScope } from '../../locks/units/lock-scope.js';
 import { findPrototypeOfReplies, type Reply } from '../internals/fastify-reply.js';
-import { patchShared } from '../internals/shared-methods.js';
+import { claimShared } from '../internals/shared-methods.js';
 import { onResponseEnd } from './response-events.js';
 
 /**
@@ -11,18 +11,19 @@ import { onResponseEnd } from './response-events.js';
  */
 export function endLockedWaitsForReplies(http: HttpAdapterHost): void {
   const prototype = findPrototypeOfReplies(http);
-  if (prototype) patchShared('then', waitForEnd, prototype);
+  if (typeof prototype?.then !== 'function' || !claimShared('then', prototype)) return;
+  const { then } = prototype;
+  // Nest awaits the reply of each route. The Proxy of `patch` would make a route without a lock 2 % slower.
+  prototype.then = function (fulfilled, rejected) {
+    if (this.sent || !findScope()) return then.call(this, fulfilled, rejected);
+    new Promise<void>((resolve, reject) => {
+      then.call(this, resolve, reject);
+      onResponseEnd(this.raw, () => resolve());
+    })
+      .then(() => skipRemainingSteps(this))
+      .then(fulfilled, (error: unknown) => rejected?.(error));
+  };
 }
-
-const waitForEnd: Around<Reply, 'then'> = function (then, fulfilled, rejected) {
-  if (!findScope()) return then(fulfilled, rejected);
-  new Promise<void>((resolve, reject) => {
-    then(resolve, reject);
-    onResponseEnd(this.raw, () => resolve());
-  })
-    .then(() => skipRemainingSteps(this))
-    .then(fulfilled, (error: unknown) => rejected?.(error));
-};
 
 /**
  * A hook refuses a request by awaiting its reply. After that wait, Fastify runs the next hooks and the handler unless the

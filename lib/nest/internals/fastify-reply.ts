@@ -5,7 +5,7 @@ export interface Reply {
   readonly raw: ServerResponse;
   readonly sent: boolean;
   send(...args: unknown[]): unknown;
-  readonly then: (this: Reply, fulfilled: () => void, rejected?: (error: unknown) => void) => void;
+  then: (this: Reply, fulfilled: () => void, rejected?: (error: unknown) => void) => void;
 }
 
 /**

@@ -47,7 +47,13 @@ export function patchShared<T extends object, K extends keyof T & string = keyof
   foundOwner?: T,
 ): void {
   const owner = (SHARED_METHODS[name]!.owner as T | undefined) ?? foundOwner!;
+  if (claimShared(name, owner)) patch(owner, name, around);
+}
+
+/** Returns whether the caller has to patch this method of the table, because no earlier application has. */
+export function claimShared(name: string, owner: object): boolean {
   const names = patchedNames.getOrInsertComputed(owner, () => new Set());
-  if (!names.has(name)) patch(owner, name, around);
+  const isFirst = !names.has(name);
   names.add(name);
+  return isFirst;
 }
