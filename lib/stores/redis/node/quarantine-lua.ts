@@ -1,3 +1,7 @@
+import { TICKET_INFIX } from '../../support/owner.js';
+import type { NodeVerb } from './lock-node.js';
+import { BODIES, CLOCK, FIND_MARK, TRY_WRITE } from './lua.js';
+
 /*
  * Two Redis keys show whether a server still has the data on which locks rely.
  * - The marker is the time at which the last quarantine began, in ms since 1970. A negative marker causes none: an
@@ -18,31 +22,69 @@ export interface QuarantineRules {
   readonly readOnly: boolean;
 }
 
+/** Declares the variables of FIND_QUARANTINE. */
+export const declareQuarantine = (quarantineMs: number, { trustsNewServer, readOnly }: QuarantineRules): string => `
+local quarantineMs, trustsNewServer, readOnly = ${quarantineMs}, ${trustsNewServer}, ${readOnly}
+local quarantineLeftMs`;
+
 /**
- * Returns the function by which requests find a quarantine. The last key of a script is the marker, and its last
+ * Sets `quarantineLeftMs`, once for all requests of a batch. The last key of a script is the marker, and its last
  * argument is the marker that the instance has seen, if any. A flush closes no connection, so only this finds it.
  *
  * The request that starts a quarantine is refused even if that time is over, so that its instance reports the loss.
- * All requests of a batch share one answer.
+ * This is no Lua function, because Redis would create that anew for each lock.
  */
-export const quarantineFunction = ({ trustsNewServer, readOnly }: QuarantineRules): string => `
-local function readQuarantine()
-  local marker, known = redis.call('GET', KEYS[#KEYS]), ARGV[#ARGV]
-  local startedMs = tonumber(marker or '')
-  if not startedMs and known == '' and ${trustsNewServer} then return 0 end
-  if startedMs and startedMs < 0 and (marker == known or known == '') then return 0 end
-  local time = redis.call('TIME')
-  local nowMs = time[1] * 1000 + math.floor(time[2] / 1000)
-  if startedMs and startedMs >= 0 and startedMs <= nowMs then return startedMs + quarantineMs - nowMs end
-  startedMs = math.min(math.abs(startedMs or nowMs), nowMs)
-  ${readOnly ? '' : "redis.call('SET', KEYS[#KEYS], string.format('%.0f', startedMs))"}
-  return math.max(1, startedMs + quarantineMs - nowMs)
-end
-local quarantineLeftMs
-local function remainingQuarantine()
-  quarantineLeftMs = quarantineLeftMs or readQuarantine()
-  return quarantineLeftMs
-end`;
+const FIND_QUARANTINE = `
+  if not quarantineLeftMs then
+    local marker, known = redis.call('GET', KEYS[#KEYS]), ARGV[#ARGV]
+    local startedMs = tonumber(marker or '')
+    if not startedMs and known == '' and trustsNewServer then
+      quarantineLeftMs = 0
+    elseif startedMs and startedMs < 0 and (marker == known or known == '') then
+      quarantineLeftMs = 0
+    else${CLOCK}
+      local nowMs = math.floor(now / 1000)
+      if startedMs and startedMs >= 0 and startedMs <= nowMs then
+        quarantineLeftMs = startedMs + quarantineMs - nowMs
+      else
+        startedMs = math.min(math.abs(startedMs or nowMs), nowMs)
+        if not readOnly then redis.call('SET', KEYS[#KEYS], string.format('%.0f', startedMs)) end
+        quarantineLeftMs = math.max(1, startedMs + quarantineMs - nowMs)
+      end
+    end
+  end`;
+
+/** A snapshot can bring back a queue of attempts that have long ended, each of which would keep the key for a hand-off. */
+const DROP_QUEUE = `
+    if (redis.call('GET', queue) or '') ~= '' then redis.call('DEL', queue) end`;
+
+const refuseInQuarantine = (cleanup = ''): string => `${FIND_QUARANTINE}
+  if quarantineLeftMs > 0 then${cleanup}
+    local holder = redis.call('GET', lock)
+    if holder then return { 0, { holder, redis.call('PTTL', lock) } } end
+    return { 2, quarantineLeftMs }
+  end`;
+
+export const BODIES_WITH_QUARANTINE: Record<NodeVerb, string> = {
+  ...BODIES,
+  acquire: refuseInQuarantine() + BODIES.acquire,
+  queue: refuseInQuarantine(DROP_QUEUE) + BODIES.queue,
+  share: `
+  if token ~= '0' then${refuseInQuarantine(DROP_QUEUE)}
+  end${BODIES.share}`,
+  // A snapshot can bring back a ticket whose lock somebody has resumed.
+  transfer: `
+  if string.find(owner, '${TICKET_INFIX}', 1, true) then${FIND_QUARANTINE}
+    if quarantineLeftMs > 0 then return { 2, quarantineLeftMs } end
+  end${BODIES.transfer}`,
+  // The node may have forgotten a mark. One that it has is valid, so `markDone` works as usual.
+  isDone: `${FIND_MARK}${FIND_QUARANTINE}
+  return quarantineLeftMs > 0 and { 2, quarantineLeftMs } or { 0, now }`,
+  ping: `${TRY_WRITE}${CLOCK}${FIND_QUARANTINE}
+  local leftMs = math.max(0, quarantineLeftMs)
+  if leftMs > 0 and not redis.call('GET', KEYS[#KEYS]) then return { -leftMs, now } end
+  return { leftMs, now }`,
+};
 
 /**
  * Compares the server with the origin that the instance has seen, and starts the quarantine if it may have forgotten

@@ -441,6 +441,16 @@ describe('The lock scripts on a real server', () => {
     expect((await ask(node, 'acquire', 'a', 'y')).status).toBe('quarantined');
   });
 
+  it('read the clock once for a lock on a server that has had a quarantine', async () => {
+    const node = await connect(QUARANTINE_MS);
+    await client.set(markerName(), Date.now() - QUARANTINE_MS);
+    // The first request can make the node compare the server again.
+    await ask(node, 'acquire', 'a', 'x');
+    await client.config('RESETSTAT');
+    expect((await ask(node, 'acquire', 'b', 'x')).status).toBe('yes');
+    expect(await client.info('commandstats')).toContain('cmdstat_time:calls=1,');
+  });
+
   it('extend no quarantine when the server clock was set back', async () => {
     const node = await connect(QUARANTINE_MS);
     await client.set(markerName(), Date.now() + 10 * QUARANTINE_MS);
