@@ -1,4 +1,4 @@
-import { changeHandleCount, currentUnits, enterUnit, runInUnit, type Unit, type Units } from './unit.js';
+import { currentUnits, enterUnit, runInUnit, type Unit, type Units } from './unit.js';
 
 /** Marks code that has a transaction or a lock from `acquire`, and is in no other unit. A listener that it awaits sees that. */
 class Owner implements Unit {
@@ -19,8 +19,8 @@ export function markOwner(): void {
 export function countHandle(units: Units): (() => void) | undefined {
   const unit = findOwner(units);
   if (!unit) return undefined;
-  changeHandleCount(unit, 1);
-  return () => changeHandleCount(unit, -1);
+  unit.handleCount = (unit.handleCount ?? 0) + 1;
+  return () => void unit.handleCount!--;
 }
 
 function findOwner(units: Units): Unit | undefined {

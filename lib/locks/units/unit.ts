@@ -19,6 +19,8 @@ export interface Unit {
 
   /** The lock that its work has received. */
   readonly handle?: Lock | undefined;
+  /** How many locks it has from `acquire`, or in a transaction. No unit of their own shows them, so `countHandle` sets it. */
+  handleCount?: number;
   /** Keeps the keys of the calls inside of it until its end, and lends them to later calls. */
   readonly keeper?: ObservedKeeper;
   /** Returns a keeper that lends its keys to this call, but doesn't keep those of the calls inside of the unit. */
@@ -69,15 +71,8 @@ export const NO_UNITS: Units = [];
 
 const storage = new AsyncLocalStorage<Units>();
 
-/** How many locks each unit has from `acquire`, or in a transaction. No unit of their own shows them. */
-const handleCounts = new WeakMap<Unit, number>();
-
-export function changeHandleCount(unit: Unit, change: 1 | -1): void {
-  handleCounts.set(unit, (handleCounts.get(unit) ?? 0) + change);
-}
-
 export function hasHandle(unit: Unit): boolean {
-  return (handleCounts.get(unit) ?? 0) > 0;
+  return (unit.handleCount ?? 0) > 0;
 }
 
 /** Returns the units around the running code, including some that have ended. */
