@@ -1,10 +1,11 @@
+import type { Span } from '@opentelemetry/api';
 import { summaryOf } from '../common/redact.js';
 import { LockBusyError, LockError } from '../common/errors.js';
 import { parallelOption } from '../common/lock-key.js';
 import type { Clock } from '../common/runtime.js';
 import type { CallProgress, CallTracer, TracedCall } from '../locks/lock-events.js';
 import type { Lock } from '../locks/lock.js';
-import { type OpenTelemetryApi, type Span, SCOPE } from './opentelemetry-api.js';
+import { type OpenTelemetryApi, SCOPE } from './opentelemetry-api.js';
 
 /** Creates a span for each call under a lock. Spans don't contain keys, which may contain personal data. */
 export class CallSpans implements CallTracer {

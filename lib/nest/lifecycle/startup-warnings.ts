@@ -18,6 +18,7 @@ export class StartupWarnings {
   private readonly telemetries: Telemetry[] = [];
   private hasMemoryStore = false;
 
+  /** @internal */
   add({ source }: LockModuleSettings, telemetry: Telemetry | undefined): void {
     if ('store' in source && source.store instanceof MemoryStore) this.hasMemoryStore = true;
     if (telemetry) this.telemetries.push(telemetry);

@@ -1,11 +1,10 @@
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import type { DynamicModule, Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
-import { metrics } from '@opentelemetry/api';
+import { metrics, type Meter } from '@opentelemetry/api';
 import { DistributedLockModule, LockManager, LockOptionsError, MemoryStore } from 'nestjs-fenced-lock';
 import { Counter } from 'prom-client';
 import { LockMetrics } from '../../../lib/telemetry/lock-metrics.js';
-import type { Meter } from '../../../lib/telemetry/opentelemetry-api.js';
 import { eventually } from '../../support/eventually.js';
 import { freePort } from '../../support/servers/free-port.js';
 import { on } from '../../support/clients/on-redis.js';
@@ -45,13 +44,13 @@ describe('The page on operations', () => {
       const ignore = () => undefined;
       return { add: ignore, record: ignore, addCallback: ignore };
     };
-    const meter: Meter = {
+    const meter = {
       createCounter: instrument,
       createHistogram: instrument,
       createUpDownCounter: instrument,
       createObservableGauge: instrument,
     };
-    new LockMetrics(new LockManager(new MemoryStore()), meter);
+    new LockMetrics(new LockManager(new MemoryStore()), meter as unknown as Meter);
     expect(rowsOf('metric').map(([name]) => code(name))).toEqual(expect.arrayContaining(made));
     expect(rowsOf('metric')).toHaveLength(made.length);
   });
