@@ -3,6 +3,9 @@ import { YoungMap } from '../../../common/young-map.js';
 import { TICKET_INFIX } from '../../support/owner.js';
 import type { NodeReply, NodeRequest, RenewalBatch } from '../node/lock-node.js';
 
+/** The owners of a process differ in their counter, which is at most this far from their end. */
+const HASHED_LENGTH = 16;
+
 /** A key that this instance may rely on. Times are on the monotonic clock. */
 export interface Grant {
   readonly key: string;
@@ -28,8 +31,8 @@ export interface Grant {
  * nor the keys under `minHold`. A ticket is no grant, because its issuer can't know whether it was used.
  */
 export class Grants {
-  /** By owner. Each attempt has its own, so the lists are short, and a lock costs no combined name. */
-  readonly #grants = new YoungMap<string, Grant[]>();
+  /** By `hashOf` the owner. Each attempt has its own owner, so the lists are short. */
+  readonly #grants = new YoungMap<number, Grant[]>();
 
   constructor(private readonly clock: Pick<Clock, 'monotonic'>) {}
 
@@ -103,18 +106,20 @@ export class Grants {
   }
 
   #find(owner: string, key: string): Grant | undefined {
-    return this.#grants.get(owner)?.find((grant) => grant.key === key);
+    return this.#grants.get(hashOf(owner))?.find((grant) => grant.key === key && grant.owner === owner);
   }
 
   #add(grant: Grant): void {
-    const others = this.#grants.get(grant.owner)?.filter(({ key }) => key !== grant.key);
-    this.#grants.set(grant.owner, others ? [...others, grant] : [grant]);
+    const hash = hashOf(grant.owner);
+    const others = this.#grants.get(hash)?.filter(({ key, owner }) => key !== grant.key || owner !== grant.owner);
+    this.#grants.set(hash, others ? [...others, grant] : [grant]);
   }
 
   #delete(grant: Grant): void {
-    const ofOwner = this.#grants.get(grant.owner)!;
-    if (ofOwner.length === 1) this.#grants.delete(grant.owner);
-    else ofOwner.splice(ofOwner.indexOf(grant), 1);
+    const hash = hashOf(grant.owner);
+    const list = this.#grants.get(hash)!;
+    if (list.length === 1) this.#grants.delete(hash);
+    else list.splice(list.indexOf(grant), 1);
   }
 
   #renewed(grant: Grant, ttlMs: number, sentAt: number): void {
@@ -138,4 +143,12 @@ export class Grants {
 /** Whether only a `minHold` keeps the key. */
 export function isReleased({ state }: Grant): boolean {
   return state === 'releasing' || state === 'kept';
+}
+
+/** As keys of a `Map`, the owners themselves would make each lock 2 to 3 % slower. */
+function hashOf(owner: string): number {
+  let hash = 0;
+  for (let index = Math.max(0, owner.length - HASHED_LENGTH); index < owner.length; index++)
+    hash = (hash * 37 + owner.charCodeAt(index)) & 0xff_ff_ff;
+  return hash;
 }
