@@ -52,7 +52,8 @@ describe('The grants of an instance', () => {
 
   it('keep readers of one key apart, also if their owners end alike', () => {
     const { grants, send } = start('share');
-    const [first, second, third] = ['first', 'second', 'third'].map((name) => name + '-'.repeat(100));
+    const end = '-'.repeat(100);
+    const [first, second, third] = [`first${end}`, `second${end}`, `third${end}`];
     for (const owner of [first, second, third]) send(request('share', { owner }), YES);
     send(request('unshare', { owner: second }));
     expect(grants.findValid().map(({ owner }) => owner)).toEqual(['me', first, third]);
