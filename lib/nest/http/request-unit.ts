@@ -33,9 +33,14 @@ export function watchRequests(server: Server): void {
     // This listener must not bring an application the warning about too many listeners. 0 means no limit.
     const limit = response.getMaxListeners();
     if (limit > 0) response.setMaxListeners(limit + 1);
-    response.on('close', () => unit.end());
+    response.on('close', endUnitOfResponse);
     enterUnit(unit);
   });
+}
+
+/** All responses share this listener, because a closure for each one costs more. */
+function endUnitOfResponse(this: WatchedResponse): void {
+  this[UNIT]?.end();
 }
 
 /** Whether the running code is known to belong to the request of this response. */
