@@ -35,7 +35,7 @@ body:
     attributes:
       label: Versions
       description: Of this package, Node, @nestjs/core, and the Redis or PostgreSQL client.
-      placeholder: 0.11.0, Node 26.15.1, Nest 12.9.0, ioredis 6.2.0
+      placeholder: 0.12.0, Node 26.15.1, Nest 12.9.0, ioredis 6.2.0
     validations:
       required: true
   - type: input
