@@ -1,7 +1,7 @@
 import { isProxy } from 'node:util/types';
 import { LockOptionsError } from '../common/errors.js';
 import { definesMethods, ignoringErrors, isInspectable, isObject, readValue } from '../common/passive-reading.js';
-import { isOpen, watchOf } from '../locks/units/keeper.js';
+import { isOpen, watchOf } from '../locks/keeping/keeper.js';
 import { scopesOf, type LockScope } from '../locks/units/lock-scope.js';
 import type { Claim } from './fence.js';
 import { mockedLibraries, SOURCES } from './libraries/index.js';

@@ -13,7 +13,7 @@ import type { CallTracer, LockEventReporter } from './lock-events.js';
 import type { LockLog, LockWarnings } from './lock-warnings.js';
 import type { LockSettings } from './lock.options.js';
 import type { Shutdown } from './shutdown/shutdown.js';
-import type { Keepers } from './units/keepers.js';
+import type { Keepers } from './keeping/keepers.js';
 
 /** What all calls of a manager share. */
 export interface LockCallContext {

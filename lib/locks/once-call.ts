@@ -9,7 +9,7 @@ import type { HeldLock } from './holding/held-lock.js';
 import type { Completion } from './holding/marked-release.js';
 import { keysOfWork } from './key-spellings.js';
 import type { LockSettings } from './lock.options.js';
-import type { Borrowing } from './units/borrowing.js';
+import type { Borrowing } from './keeping/borrowing.js';
 
 interface OnceContext {
   readonly store: Pick<LockStore, 'combinesMarks'>;

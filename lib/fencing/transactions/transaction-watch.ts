@@ -2,7 +2,7 @@ import { isPromise } from 'node:util/types';
 import { ignoringErrors } from '../../common/passive-reading.js';
 import { waitAtMost } from '../../common/promises.js';
 import { systemRuntime } from '../../common/runtime.js';
-import { Keeper, type ObservedKeeper, type Snapshot, type Use } from '../../locks/units/keeper.js';
+import { Keeper, type ObservedKeeper, type Snapshot, type Use } from '../../locks/keeping/keeper.js';
 import { scopesOf } from '../../locks/units/lock-scope.js';
 import { hasCode, IN_FAILED_TRANSACTION, ROLLBACKS } from '../database-errors.js';
 import { read } from '../sql-dialects.js';

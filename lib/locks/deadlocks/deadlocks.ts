@@ -4,7 +4,7 @@ import type { Capabilities } from '../../stores/capabilities.js';
 import type { LockStore } from '../../stores/lock-store.js';
 import { readOwner } from '../../stores/support/owner.js';
 import type { HeldLock } from '../holding/held-lock.js';
-import type { KeptKeys } from '../units/kept-keys.js';
+import type { KeptKeys } from '../keeping/kept-keys.js';
 import { blocksItsKeys, type AwaitingWork, type NestedWait } from './nested-wait.js';
 import { nameOfKey, SharedWaits, type ToldWait } from './shared-waits.js';
 import { failsBefore, WaitGraph, type GraphWait } from './wait-graph.js';

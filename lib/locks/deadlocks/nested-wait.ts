@@ -5,9 +5,9 @@ import { isReleased } from '../holding/reentrancy.js';
 import type { LockSettings } from '../lock.options.js';
 import { findAwaitingScopes } from '../units/async-stack.js';
 import { findAwaitingKeepers } from '../units/awaiting.js';
-import { Keeper } from '../units/keeper.js';
-import type { Keepers } from '../units/keepers.js';
-import type { KeptKeys } from '../units/kept-keys.js';
+import { Keeper } from '../keeping/keeper.js';
+import type { Keepers } from '../keeping/keepers.js';
+import type { KeptKeys } from '../keeping/kept-keys.js';
 import { scopesOf, type LockScope } from '../units/lock-scope.js';
 import { awaitingUnits, findHandler, type Units } from '../units/unit.js';
 

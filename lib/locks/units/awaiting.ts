@@ -1,6 +1,6 @@
 import type { LockSettings } from '../lock.options.js';
-import { isOpen, watchOf, type Keeper, type ObservedKeeper } from './keeper.js';
-import type { Keepers } from './keepers.js';
+import { isOpen, watchOf, type Keeper, type ObservedKeeper } from '../keeping/keeper.js';
+import type { Keepers } from '../keeping/keepers.js';
 import { scopesOf, type LockScope } from './lock-scope.js';
 import { awaitingUnits, currentUnits, type Units } from './unit.js';
 

@@ -2,9 +2,9 @@ import type { HeldLock } from '../holding/held-lock.js';
 import { isReleased } from '../holding/reentrancy.js';
 import type { Lock } from '../lock.js';
 import type { TaskGroup } from '../shutdown/task-group.js';
-import type { Keeper } from './keeper.js';
+import type { Keeper } from '../keeping/keeper.js';
 import type { Runner } from './runners.js';
-import type { SnapshotCheck } from './snapshot-check.js';
+import type { SnapshotCheck } from '../keeping/snapshot-check.js';
 import { currentUnits, type Unit, type Units } from './unit.js';
 
 /** Work under a lock, as the code that it calls or starts sees it. */

@@ -2,7 +2,7 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import type { LockShutdownError } from '../../common/errors.js';
 import type { Lock } from '../lock.js';
 import type { LockSettings } from '../lock.options.js';
-import type { Keeper, ObservedKeeper } from './keeper.js';
+import type { Keeper, ObservedKeeper } from '../keeping/keeper.js';
 
 /**
  * Work around a call for a lock: a request, a message, a queue job, a listener, a scheduled run, a transaction, or the

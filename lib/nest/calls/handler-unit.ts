@@ -2,7 +2,7 @@ import { AsyncResource } from 'node:async_hooks';
 import { isPromise } from 'node:util/types';
 import { isInspectable, readValue } from '../../common/passive-reading.js';
 import { findInArguments } from '../../fencing/observed-transactions.js';
-import type { ObservedKeeper } from '../../locks/units/keeper.js';
+import type { ObservedKeeper } from '../../locks/keeping/keeper.js';
 import { runInUnit, type Unit } from '../../locks/units/unit.js';
 
 export type Traits = Pick<

@@ -1,6 +1,6 @@
 import { formatDuration } from '../../common/format-duration.js';
 import type { Lock } from '../../locks/lock.js';
-import { Keeper } from '../../locks/units/keeper.js';
+import { Keeper } from '../../locks/keeping/keeper.js';
 import { findScope } from '../../locks/units/lock-scope.js';
 import { runInUnit } from '../../locks/units/unit.js';
 import type { LockManager } from '../../manager/lock-manager.js';

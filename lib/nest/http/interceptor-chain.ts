@@ -1,7 +1,7 @@
 import type { CallHandler, ExecutionContext, NestInterceptor } from '@nestjs/common';
 import type { ServerResponse } from 'node:http';
 import { Observable, type Observer, type Subscription } from 'rxjs';
-import type { Keeper } from '../../locks/units/keeper.js';
+import type { Keeper } from '../../locks/keeping/keeper.js';
 import { runInUnit, type Unit } from '../../locks/units/unit.js';
 import { catchTeardowns, lacksTeardown, partsOf, toSafeObserver, watchLastSteps } from '../internals/subscriptions.js';
 import { HandlerAttempt } from './handler-attempt.js';

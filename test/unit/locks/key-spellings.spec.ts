@@ -17,7 +17,7 @@ import {
 import { LockingTestingModule, withLocks } from 'nestjs-fenced-lock/testing';
 import { toClaim } from '../../../lib/fencing/fence.js';
 import { withSettings } from '../../../lib/locks/lock.options.js';
-import { Keeper } from '../../../lib/locks/units/keeper.js';
+import { Keeper } from '../../../lib/locks/keeping/keeper.js';
 import { runInUnit } from '../../../lib/locks/units/unit.js';
 import { FakeTransaction } from '../../integration/nest/fake-transaction.js';
 import { eventually } from '../../support/eventually.js';

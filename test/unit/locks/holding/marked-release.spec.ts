@@ -3,7 +3,7 @@ import { errorObservers } from '../../../../lib/common/error-observers.js';
 import { LockDoneError, LockLostError } from '../../../../lib/common/errors.js';
 import { toSpellings } from '../../../../lib/locks/key-spellings.js';
 import { withSettings } from '../../../../lib/locks/lock.options.js';
-import { Keeper } from '../../../../lib/locks/units/keeper.js';
+import { Keeper } from '../../../../lib/locks/keeping/keeper.js';
 import { LockManager } from '../../../../lib/manager/lock-manager.js';
 import type { AcquireResult, LockStore, QueueEntry } from '../../../../lib/stores/lock-store.js';
 import type { MarkedGrant } from '../../../../lib/stores/support/marked-grant.js';

@@ -4,10 +4,10 @@ import type { LockSettings } from '../lock.options.js';
 import type { Keeper, Use } from './keeper.js';
 import type { Keepers } from './keepers.js';
 import { PendingMarker, type KeptKeys } from './kept-keys.js';
-import type { LockScope } from './lock-scope.js';
+import type { LockScope } from '../units/lock-scope.js';
 
 /** Passes the lock and the completion marker of one call to its keepers, when its work has ended. */
-export class Keeping {
+export class Handover {
   readonly #around: readonly KeptKeys[];
   readonly #readUses: readonly (() => Use)[];
   /** The keepers whose outcome decides about the marker. */

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { TurnTable, type Turn } from '../../../../lib/locks/units/turn-table.js';
+import { TurnTable, type Turn } from '../../../../lib/locks/holding/turn-table.js';
 
 interface CallOptions {
   readonly isShared?: boolean;

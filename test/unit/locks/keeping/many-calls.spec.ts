@@ -3,9 +3,9 @@ import { describe, expect, it, jest } from '@jest/globals';
 import type { HeldLock } from '../../../../lib/locks/holding/held-lock.js';
 import type { LockSettings } from '../../../../lib/locks/lock.options.js';
 import type { TaskGroup } from '../../../../lib/locks/shutdown/task-group.js';
-import { Keeper } from '../../../../lib/locks/units/keeper.js';
-import { KeptKeys, PendingMarker, type KeepingContext } from '../../../../lib/locks/units/kept-keys.js';
-import { ReentryTurns } from '../../../../lib/locks/units/reentry-turns.js';
+import { Keeper } from '../../../../lib/locks/keeping/keeper.js';
+import { KeptKeys, PendingMarker, type KeepingContext } from '../../../../lib/locks/keeping/kept-keys.js';
+import { ReentryTurns } from '../../../../lib/locks/holding/reentry-turns.js';
 import { ManualRuntime } from '../../../../lib/testing/manual-runtime.js';
 
 const KEYS = Array.from({ length: 100 }, (_, index) => `key ${index}`);

@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockBusyError, LockReentryError } from 'nestjs-fenced-lock';
 import { getEventListeners } from 'node:events';
-import { ReentryTurns } from '../../../../lib/locks/units/reentry-turns.js';
+import { ReentryTurns } from '../../../../lib/locks/holding/reentry-turns.js';
 import { manualLocks, watch } from '../../../support/locks/manual-locks.js';
 
 /** The call `first` has the turn. */

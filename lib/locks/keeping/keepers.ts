@@ -1,7 +1,7 @@
 import type { LockSettings } from '../lock.options.js';
 import { isOpen, watchOf, type Keeper, type ObservedKeeper } from './keeper.js';
 import { KeptKeys, type KeepingContext } from './kept-keys.js';
-import type { Units } from './unit.js';
+import type { Units } from '../units/unit.js';
 
 /** Finds the keepers around the calls of one manager, and the keys of that manager which each of them has. */
 export class Keepers {

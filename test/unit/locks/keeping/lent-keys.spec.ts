@@ -1,7 +1,7 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { LockBusyError, LockError } from '../../../../lib/common/errors.js';
 import { withSettings, type WithLockOptions } from '../../../../lib/locks/lock.options.js';
-import { Keeper } from '../../../../lib/locks/units/keeper.js';
+import { Keeper } from '../../../../lib/locks/keeping/keeper.js';
 import { runInUnit } from '../../../../lib/locks/units/unit.js';
 import { manualLocks, watch } from '../../../support/locks/manual-locks.js';
 

@@ -4,7 +4,7 @@ import { withLocks } from 'nestjs-fenced-lock/testing';
 import { readTransaction, requireEnd } from '../../../../lib/fencing/observed-transactions.js';
 import { TransactionWatch } from '../../../../lib/fencing/transactions/transaction-watch.js';
 import { withSettings } from '../../../../lib/locks/lock.options.js';
-import { Keeper } from '../../../../lib/locks/units/keeper.js';
+import { Keeper } from '../../../../lib/locks/keeping/keeper.js';
 import { findScope } from '../../../../lib/locks/units/lock-scope.js';
 import { runInUnit } from '../../../../lib/locks/units/unit.js';
 import { HandlerUnit } from '../../../../lib/nest/calls/handler-unit.js';

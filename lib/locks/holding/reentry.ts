@@ -2,14 +2,14 @@ import { LockReentryError } from '../../common/errors.js';
 import { adviseOnReentry } from '../../common/lock-advice.js';
 import type { Runtime } from '../../common/runtime.js';
 import type { Keys } from '../acquiring/acquirer.js';
-import type { MissingSpellings } from '../holding/missing-spellings.js';
-import { isReleased, ReentrantLock } from '../holding/reentrancy.js';
+import type { MissingSpellings } from './missing-spellings.js';
+import { isReleased, ReentrantLock } from './reentrancy.js';
 import type { Lock } from '../lock.js';
 import type { LockSettings } from '../lock.options.js';
-import { isAwaitedBy } from './async-stack.js';
-import { findScope, scopesOf, type LockScope } from './lock-scope.js';
+import { isAwaitedBy } from '../units/async-stack.js';
+import { findScope, scopesOf, type LockScope } from '../units/lock-scope.js';
 import { turnsOf } from './reentry-turns.js';
-import { currentUnits, enterUnit, type Unit } from './unit.js';
+import { currentUnits, enterUnit, type Unit } from '../units/unit.js';
 
 /**
  * The rest of a function that has re-entered a lock with `acquire`, which opens no scope. This unit doesn't reach the

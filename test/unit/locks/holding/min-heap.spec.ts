@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { MinHeap } from '../../../../lib/locks/units/min-heap.js';
+import { MinHeap } from '../../../../lib/locks/holding/min-heap.js';
 
 describe('MinHeap', () => {
   it('returns the value with the lowest rank first', () => {

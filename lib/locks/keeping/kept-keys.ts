@@ -8,7 +8,7 @@ import type { LockSettings } from '../lock.options.js';
 import type { Shutdown } from '../shutdown/shutdown.js';
 import type { TaskGroup } from '../shutdown/task-group.js';
 import type { Keeper, KeptWork } from './keeper.js';
-import { ReentryTurns } from './reentry-turns.js';
+import { ReentryTurns } from '../holding/reentry-turns.js';
 
 /** The completion marker of work that has ended. The last of its keepers saves it, unless one of them has undone the work. */
 export class PendingMarker {

@@ -3,13 +3,13 @@ import { LockBusyError, type LockError } from '../../common/errors.js';
 import { formatDuration } from '../../common/format-duration.js';
 import { END_OF_DEFAULT_WAIT } from '../../common/lock-advice.js';
 import { slotKeys } from '../../common/lock-key.js';
-import type { FailedAttempt, Keys } from '../acquiring/acquirer.js';
+import type { FailedAttempt, Keys } from './acquirer.js';
 import { isReleased } from '../holding/reentrancy.js';
 import type { LockCallContext } from '../lock-call-context.js';
 import type { LockSettings } from '../lock.options.js';
-import { findAwaitingKeepers } from './awaiting.js';
-import { findScope } from './lock-scope.js';
-import { awaitingUnits, currentUnits, findHandler, hasHandle, type Unit } from './unit.js';
+import { findAwaitingKeepers } from '../units/awaiting.js';
+import { findScope } from '../units/lock-scope.js';
+import { awaitingUnits, currentUnits, findHandler, hasHandle, type Unit } from '../units/unit.js';
 
 /** For how many ttls one holder may keep the key, if other work can be waiting for the call. */
 const TTLS_OF_A_HOLDER = 10;

@@ -5,13 +5,13 @@ import type { Keys } from '../acquiring/acquirer.js';
 import type { HeldLock } from '../holding/held-lock.js';
 import type { LockSettings } from '../lock.options.js';
 import type { TaskGroup } from '../shutdown/task-group.js';
-import { findAwaitingKeepers } from './awaiting.js';
+import { findAwaitingKeepers } from '../units/awaiting.js';
 import type { Keeper, Snapshot } from './keeper.js';
 import type { Keepers } from './keepers.js';
 import type { KeptKeys } from './kept-keys.js';
 import { Loan } from './loan.js';
 import { SnapshotCheck } from './snapshot-check.js';
-import { currentUnits } from './unit.js';
+import { currentUnits } from '../units/unit.js';
 
 /** What the call for the lock does itself. */
 export interface KeySource {

@@ -3,7 +3,7 @@ import { EventsHandler } from '@nestjs/cqrs';
 import { LockBusyError, LockManager, LockReentryError, LockUnavailableError, WithLock } from 'nestjs-fenced-lock';
 import { withLocks } from 'nestjs-fenced-lock/testing';
 import { pause } from '../../../../lib/common/promises.js';
-import { Keeper } from '../../../../lib/locks/units/keeper.js';
+import { Keeper } from '../../../../lib/locks/keeping/keeper.js';
 import { runInUnit, runInUnits } from '../../../../lib/locks/units/unit.js';
 import { HandlerUnit } from '../../../../lib/nest/calls/handler-unit.js';
 import { runQueueJob } from '../../../../lib/nest/calls/queue-job-unit.js';
