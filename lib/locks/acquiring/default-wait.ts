@@ -133,7 +133,7 @@ export class DefaultWait {
     // A leader keeps its key anyway, so nobody waits for the end of its work.
     if (findScope(({ handle, lock }) => !lock.isElection && !isReleased(handle) && !handle.loss, units)) return true;
     const blocksWorker = (unit: Unit): boolean =>
-      (unit === this.handler ? unit.limitsFirstWait : unit.isQueueJob) === true;
+      (unit === this.handler ? unit.limitsFirstWait : unit.occupiesWorker) === true;
     return units.some((unit) => (unit.isOpen && blocksWorker(unit)) || hasHandle(unit) || unit.findLender?.({}));
   }
 

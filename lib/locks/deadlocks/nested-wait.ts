@@ -61,7 +61,7 @@ export class NestedWait {
   get cost(): number {
     const handler = findHandler(this.units);
     if (!handler?.waitsByDefault) return 0;
-    return handler.isQueueJob ? 1 : 2;
+    return handler.occupiesWorker ? 1 : 2;
   }
 
   /** The work around the call, which need not wait for it. This costs no stack trace. */

@@ -40,7 +40,7 @@ export interface Unit {
   /** Whether its calls wait without having asked for it, because nobody would repeat them. */
   readonly waitsByDefault?: boolean;
   /** Whether it keeps a slot of a worker, for which the holder of a key can be waiting. Its queue keeps it if it fails. */
-  readonly isQueueJob?: boolean;
+  readonly occupiesWorker?: boolean;
   /** Whether even its first lock has a limit on that wait. */
   readonly limitsFirstWait?: boolean;
   /** Names it in the log. */
@@ -52,10 +52,10 @@ export interface Unit {
 
   // What a shutdown does with it.
 
-  /** Set if the application waits for its end before it exits. */
-  readonly awaitedAs?: 'request' | 'job' | undefined;
-  /** Whether the scheduler has started it. No hook ends such work, even if it begins during the startup. */
-  readonly isScheduled?: boolean;
+  /** Set if the application waits for its end before it exits. It is `client` if a client also waits for its answer. */
+  readonly awaitedBy?: 'client' | 'application' | undefined;
+  /** Whether no shutdown hook is needed to end it, even if it begins during the startup. */
+  readonly endsByItself?: boolean;
   /** Whether its source has closed, so that nobody would learn the outcome of work that begins now. */
   readonly isTooLate?: boolean | undefined;
   /** Called for each call for a lock inside of it, before anything else. */

@@ -7,7 +7,7 @@ import { runInUnit, type Unit } from '../../locks/units/unit.js';
 
 export type Traits = Pick<
   Unit,
-  'waitsByDefault' | 'isDetached' | 'isQueueJob' | 'limitsFirstWait' | 'describe' | 'callRefused' | 'callAbandoned'
+  'waitsByDefault' | 'isDetached' | 'occupiesWorker' | 'limitsFirstWait' | 'describe' | 'callRefused' | 'callAbandoned'
 >;
 
 /**

@@ -20,6 +20,6 @@ export function observeHandlers(modules: ModulesContainer): void {
   wrapListeners(modules.values(), runListener);
   wrapEventBuses(modules.values(), runForBus);
   wrapBullProcessors(modules.values(), (describe, args, processor) =>
-    new HandlerUnit(args, { isQueueJob: true, describe }).run(processor),
+    new HandlerUnit(args, { occupiesWorker: true, describe }).run(processor),
   );
 }

@@ -6,7 +6,7 @@ import { canPostpone, hasLimitedStarts, postpone, PostponedError, type QueueJob 
 
 /** Its calls wait for their keys, because most jobs have only one attempt. When Nest closes a worker, it waits for its jobs. */
 class QueueJobUnit extends HandlerUnit {
-  readonly awaitedAs = 'job';
+  readonly awaitedBy = 'application';
   #state: 'working' | 'stopped' | 'final' = 'working';
   /** Undefined after the end, and for a job that can't go back to its queue. */
   #job: QueueJob | undefined;
@@ -15,7 +15,7 @@ class QueueJobUnit extends HandlerUnit {
     const { queueName } = (job ?? {}) as Partial<QueueJob>;
     const describe = (): string => (queueName ? `a job of the queue ${JSON.stringify(queueName)}` : 'a queue job');
     // Only BullMQ passes its job. Bull can't postpone one, so the first lock of its jobs must wait.
-    super([], { isQueueJob: true, limitsFirstWait: job !== undefined, describe });
+    super([], { occupiesWorker: true, limitsFirstWait: job !== undefined, describe });
     // With `maxStalledCount: 0`, not even a crash repeats a job.
     if (canPostpone(job) && !hasLimitedStarts(job) && job.queue?.opts?.maxStalledCount !== 0) this.#job = job;
   }

@@ -8,7 +8,7 @@ type WatchedResponse = ServerResponse & { [UNIT]?: RequestUnit };
 
 /** Nest waits for open requests when it closes, also if a service takes the lock instead of the route handler. */
 class RequestUnit implements Unit {
-  readonly awaitedAs = 'request';
+  readonly awaitedBy = 'client';
   #response: ServerResponse | undefined;
 
   constructor(response: ServerResponse) {

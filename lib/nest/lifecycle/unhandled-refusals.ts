@@ -108,7 +108,7 @@ export class UnhandledRefusals implements RejectionHandler {
   get #serves(): boolean {
     if (!this.#hasStarted) return false;
     // These have a source that goes on. Other code, such as a loop, may have been all that the process does.
-    const isHandled = currentUnits().some((unit) => unit.isScheduled || unit.waitsByDefault !== undefined);
+    const isHandled = currentUnits().some((unit) => unit.endsByItself || unit.waitsByDefault !== undefined);
     return this.#hasListened || isHandled || findInvoker() !== undefined;
   }
 }

@@ -5,11 +5,11 @@ import { manualLocks, watch } from '../../../support/locks/manual-locks.js';
 import { surround } from './surroundings.js';
 
 describe('A shutdown with work that the application waits for', () => {
-  it.each(['job', 'request'] as const)(
+  it.each(['application', 'client'] as const)(
     'ends the lock of an open %s when it closes, but does not free its key',
     async (kind) => {
       const { runtime, memory, locks } = manualLocks();
-      surround(locks.context.shutdown, { awaitedAs: kind });
+      surround(locks.context.shutdown, { awaitedBy: kind });
       const lock = await locks.acquire('export', { ttl: 30 });
       void locks.shutdown(1000);
       await runtime.advance(3000);
@@ -21,7 +21,7 @@ describe('A shutdown with work that the application waits for', () => {
   it('lets an open job keep its lock beyond the timeout, until the last step', async () => {
     const { runtime, memory, locks } = manualLocks();
     const { shutdown } = locks.context;
-    surround(shutdown, { awaitedAs: 'job' });
+    surround(shutdown, { awaitedBy: 'application' });
     const lock = await locks.acquire('export', { ttl: 30 });
     void shutdown.begin(10_000);
     await runtime.advance(20_000);
@@ -37,7 +37,7 @@ describe('A shutdown with work that the application waits for', () => {
   it('spares an open request in the first step, and gives it one more second in the second step', async () => {
     const { runtime, locks } = manualLocks();
     const { shutdown } = locks.context;
-    surround(shutdown, { awaitedAs: 'request' });
+    surround(shutdown, { awaitedBy: 'client' });
     const lock = await locks.acquire('export');
     void shutdown.begin(10_000);
     await runtime.advance(60_000);
@@ -51,7 +51,7 @@ describe('A shutdown with work that the application waits for', () => {
   it('knows until when a request that has a lock is open, so that the application can wait for its answer', async () => {
     const { locks } = manualLocks();
     const { shutdown } = locks.context;
-    const request = { isOpen: true, awaitedAs: 'request' as const };
+    const request = { isOpen: true, awaitedBy: 'client' as const };
     await locks.acquire('outside of a request');
     const lock = await runInUnit(request, () => locks.acquire('export'));
     shutdown.finishWithin(7000);
@@ -90,7 +90,7 @@ describe('A shutdown with work that the application waits for', () => {
 
   it('does not spare the work of a request that has ended', async () => {
     const { runtime, locks } = manualLocks();
-    surround(locks.context.shutdown, { awaitedAs: 'request', isOpen: false });
+    surround(locks.context.shutdown, { awaitedBy: 'client', isOpen: false });
     const lock = await locks.acquire('export');
     void locks.context.shutdown.begin(10_000);
     await runtime.advance(10_000);
@@ -98,13 +98,13 @@ describe('A shutdown with work that the application waits for', () => {
   });
 
   it.each([
-    { isScheduled: false, outcome: { value: undefined } },
-    { isScheduled: true, outcome: 'pending' },
-  ])('waits in the first step for work from the startup only if it is scheduled: $isScheduled', async (each) => {
+    { endsByItself: false, outcome: { value: undefined } },
+    { endsByItself: true, outcome: 'pending' },
+  ])('waits in the first step for work from the startup only if it is scheduled: $endsByItself', async (each) => {
     const { runtime, locks } = manualLocks();
     const { shutdown } = locks.context;
     shutdown.setStartingUp(true);
-    surround(shutdown, { isScheduled: each.isScheduled });
+    surround(shutdown, { endsByItself: each.endsByItself });
     await locks.acquire('consumer');
     const [begun, drained] = [watch(shutdown.begin(10_000)), watch(shutdown.drain())];
     await runtime.advance(1000);

@@ -14,9 +14,9 @@ function withDelayedRefusals() {
 }
 
 it.each([
-  ['an open request', { awaitedAs: 'request' as const }],
-  ['a queue job', { awaitedAs: 'job' as const }],
-  ['a scheduled run', { isScheduled: true }],
+  ['an open request', { awaitedBy: 'client' as const }],
+  ['a queue job', { awaitedBy: 'application' as const }],
+  ['a scheduled run', { endsByItself: true }],
 ])('A shutdown does not delay the refusal of a call from %s, because it may wait for that work', async (_, traits) => {
   const { locks } = withDelayedRefusals();
   await locks.shutdown();

@@ -42,8 +42,8 @@ function setUp(surroundings: Surroundings = {}) {
 
 describe.each<[string, Surroundings]>([
   ['that nothing waits for', {}],
-  ['of an open job', { awaitedAs: 'job' }],
-  ['of an open request, with `shutdownTimeout`', { awaitedAs: 'request', interruptsRequests: true }],
+  ['of an open job', { awaitedBy: 'application' }],
+  ['of an open request, with `shutdownTimeout`', { awaitedBy: 'client', interruptsRequests: true }],
 ])('In a shutdown, work %s', (_, surroundings) => {
   it.each([
     'checks its lock',
@@ -85,7 +85,7 @@ describe.each<[string, Surroundings]>([
 
 describe('A request that a shutdown spares, and whose waiting call fails', () => {
   it('keeps its lock, and can respond normally', async () => {
-    const { runAround, stoppedCalls } = setUp({ awaitedAs: 'request' });
+    const { runAround, stoppedCalls } = setUp({ awaitedBy: 'client' });
     expect(await runAround(stoppedCalls['waits for its key'], {})).toMatchObject({ outcome: { value: 'caught' } });
   });
 
@@ -96,13 +96,13 @@ describe('A request that a shutdown spares, and whose waiting call fails', () =>
     ],
     [{}, []],
   ])('warns only if it loses a completion marker: %j', async (options, expected) => {
-    const { warnings, runAround, stoppedCalls } = setUp({ awaitedAs: 'request' });
+    const { warnings, runAround, stoppedCalls } = setUp({ awaitedBy: 'client' });
     await runAround(stoppedCalls['waits for its key'], options);
     expect(warnings).toEqual(expected);
   });
 
   it('is not marked as done', async () => {
-    const { runAround, stoppedCalls } = setUp({ awaitedAs: 'request' });
+    const { runAround, stoppedCalls } = setUp({ awaitedBy: 'client' });
     expect(await runAround(stoppedCalls['waits for its key'])).toEqual({ outcome: { value: 'caught' }, isDone: false });
   });
 });
@@ -130,7 +130,7 @@ describe('A stopped call of another manager', () => {
 
 it('A job without a lock of its own can tell that a shutdown has stopped one of its calls', async () => {
   const callStopped = jest.fn();
-  const { runtime, locks, stoppedCalls } = setUp({ awaitedAs: 'job', callStopped });
+  const { runtime, locks, stoppedCalls } = setUp({ awaitedBy: 'application', callStopped });
   watch(stoppedCalls['checks its lock']());
   void locks.context.shutdown.begin(TIMEOUT_MS);
   await runtime.advance(INTERRUPTED_AT - 100);

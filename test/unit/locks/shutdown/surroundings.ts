@@ -12,5 +12,5 @@ export function surround(shutdown: Shutdown, { interruptsRequests, ...traits }: 
   if (interruptsRequests) shutdown.interruptRequests();
   enterUnit(unit);
   // The next test can inherit the async context of this one.
-  onTestFinished(() => void Object.assign(unit, { isOpen: false, isScheduled: false }));
+  onTestFinished(() => void Object.assign(unit, { isOpen: false, endsByItself: false }));
 }

@@ -19,7 +19,7 @@ interface Received {
   disconnect: () => Promise<unknown>;
 }
 
-const findOpenRequest = () => currentUnits().find(({ awaitedAs, isOpen }) => awaitedAs === 'request' && isOpen);
+const findOpenRequest = () => currentUnits().find(({ awaitedBy, isOpen }) => awaitedBy === 'client' && isOpen);
 
 describe('Open requests', () => {
   let server: Server;
