@@ -6,8 +6,15 @@ export const END_OF_DEFAULT_WAIT =
   'The call has given up, because the holder may be waiting for a row, a worker or something else that its caller has. ' +
   'If the holder only takes that long, give the call a longer `wait`.';
 
-export const DEADLOCK_REMEDY =
+const DEADLOCK_REMEDY =
   'This call fails, so that the others can go on. Repeat its work. To avoid this, take nested locks in the same order everywhere, or all in one call.';
+const WAITS_FOR_OWN_TRANSACTION =
+  'This call fails, because it could never get the key. If an open transaction keeps the key, pass that transaction to this call, as an argument of a `@WithLock` method or in its event. Or make the call after the commit.';
+
+/** @param length the number of calls in the cycle */
+export function adviseOnDeadlock(length: number): string {
+  return length === 1 ? WAITS_FOR_OWN_TRANSACTION : DEADLOCK_REMEDY;
+}
 
 export const TURNS_IN_A_CIRCLE =
   'Calls that share a lock take turns, and two of them wait for each other, because each has a key that the other needs. ' +

@@ -7,6 +7,7 @@ import type { Claim } from './fence.js';
 import { mockedLibraries, SOURCES } from './libraries/index.js';
 import type { Source } from './libraries/library.js';
 import { guardedTransactions } from './transactions/guarded-transaction.js';
+import { transactionsOfSavepoints } from './transactions/statement-gate.js';
 import type { ObservedTransaction } from './transactions/transaction-watch.js';
 import { readProvided, UNSEEN } from './transactions/watching.js';
 
@@ -16,7 +17,7 @@ const USUAL_FIELDS = ['transaction', 'tx', 'trx', 'session', 'manager', 'entityM
 const UNSEEN_END =
   "its library doesn't show the end of that transaction, so the next holder could read the data before the commit. " +
   'Take the lock first, and then begin the transaction, or begin it with `fencedTransaction`. ' +
-  'With Drizzle, you can also let Nest provide its database. See docs/with-lock.md#commit-under-the-lock.';
+  'With Drizzle, Prisma 8 and postgres.js, you can also let Nest provide its database. See docs/with-lock.md#commit-under-the-lock.';
 
 /** For a transaction that a lock must outlast. It refuses the call if nothing shows its end. */
 export function requireEnd(transaction: ObservedTransaction): ObservedTransaction {
@@ -38,7 +39,9 @@ export function createProviderSearch(providers: readonly unknown[]): () => Obser
   // An application often keeps its database in a field of a service.
   const fields = objects.flatMap((provider) => ignoringErrors(() => fieldsOf(provider)) ?? []);
   for (const object of new Set([...objects, ...fields]))
-    ignoringErrors(() => SOURCES.find((source) => source.attach && matches(source, object))?.attach!(object));
+    ignoringErrors(() =>
+      SOURCES.find((source) => source.attach && matches(source, object))?.attach!(object, readKnownTransaction),
+    );
   const searches = objects.flatMap((provider) => {
     const source = ignoringErrors(() => findContextSource(provider));
     return source ? [() => source.read!(provider, readKnownTransaction)] : [];
@@ -52,7 +55,7 @@ export function createProviderSearch(providers: readonly unknown[]): () => Obser
 
 /** Tells the running work in which transaction it claims its lock. Undefined if that needs no wait. */
 export function noteClaim(claim: Claim, tx: object): Promise<void> | undefined {
-  const scopes = scopesOfClaim(claim).filter(({ lock, snapshotCheck }) => lock.hasOnce || snapshotCheck);
+  const scopes = scopesOfClaim(claim).filter(({ lock, keeperUser }) => lock.hasOnce || keeperUser);
   const transaction = scopes.length > 0 && findTransaction(tx, readKnownTransaction);
   if (!transaction || !isOpen(transaction)) return undefined;
   return watchOf(transaction).then((watch) => scopes.forEach((scope) => watch && scope.claimed(watch)));
@@ -85,7 +88,7 @@ function matches({ methods, isProxy: needsProxy }: Source, object: object): bool
 
 function findTransaction(value: object, read: typeof readTransaction): ObservedTransaction | undefined {
   return (
-    guardedTransactions.get(value)?.observed ??
+    guardedTransactions.get(transactionsOfSavepoints.get(value) ?? value)?.observed ??
     (mockedLibraries.has(value) ? undefined : ignoringErrors(() => read(value)))
   );
 }

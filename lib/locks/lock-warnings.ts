@@ -3,7 +3,9 @@ import {
   describeLoss,
   formatEnd,
   formatTime,
+  LockBusyError,
   LockLostError,
+  type LockError,
   toNodeFailures,
 } from '../common/errors.js';
 import { formatDuration } from '../common/format-duration.js';
@@ -96,6 +98,16 @@ export class LockWarnings {
     this.#add(`not marked ${failures}`, key, (locks, count) => {
       const work = count === 1 ? 'Its work is done, but' : 'Their work is done, but';
       return `${locks} will be released. ${work} the store could not remember that, so it can run again: ${failures}`;
+    });
+  }
+
+  notMarkedAfterExpiry({ key }: Lock, refusal: LockError): void {
+    const reason = refusal instanceof LockBusyError ? 'was busy' : 'could not be taken again';
+    this.#add(`not marked after expiry ${reason}`, key, (locks) => {
+      return (
+        `${locks} expired before the commit of the transaction, and the key ${reason} at the commit. ` +
+        'The work is saved, but has no completion marker, so it can run again. Let `maxHold`, or a `ttl` without renewal, cover the whole transaction.'
+      );
     });
   }
 

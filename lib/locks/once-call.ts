@@ -54,8 +54,9 @@ export class OnceCall {
   async acquire(): Promise<HeldLock> {
     const { keys, settings, source } = this;
     const { store, waiters } = this.context;
-    // A keeper may lend some of the keys, so that no attempt asks for the first one.
-    const isCombined = store.combinesMarks === true && !source.borrowing && !source.isTransferred;
+    // If a keeper lends some of the keys, no attempt may ask for the first one.
+    const borrows = source.borrowing && keys.some((key) => source.borrowing!.findLender(key));
+    const isCombined = store.combinesMarks === true && !borrows && !source.isTransferred;
     let names = isCombined ? [...this.#plannedNames, ...(settings.marksToPrefetch ?? [])] : [];
     // Behind other calls of this process, the first look at the marks can be far away. With two spellings, a repeat would
     // take the plain key before that look, and refuse new work.

@@ -1,6 +1,7 @@
 import { hasMethods } from '../../common/has-methods.js';
 import { LockOptionsError } from '../../common/errors.js';
 import { dialectOfSyntax, forDriver, requireTransaction, type SqlSession } from '../sql-session.js';
+import { runInTransaction } from '../transactions/beginning.js';
 import {
   before,
   createHandle,
@@ -15,7 +16,7 @@ import { ifAny, sqlLibrary, type Library } from './library.js';
 import { ignoreConnectionErrors, isPgClient, readPgClient } from './pg.js';
 import { openSqlite } from './sqlite.js';
 import { TransactionWatch, type ObservedTransaction } from '../transactions/transaction-watch.js';
-import { isolationLevels, readProvided, UNSEEN, watchPromise } from '../transactions/watching.js';
+import { awaitFirstStatement, isolationLevels, readProvided, UNSEEN, watchPromise } from '../transactions/watching.js';
 import { watchMysql } from './mysql2.js';
 
 const patched = { packageName: 'drizzle-orm', isReal: (db: unknown) => hasMethods(db, 'selectDistinct', '$with') };
@@ -124,10 +125,15 @@ function readTransaction(tx: any): ObservedTransaction | undefined {
   return { isOpen: (provided ?? ofDriver).isOpen, watch: ofDriver.watch };
 }
 
+function isMysqlConnection(client: unknown): boolean {
+  return hasMethods(client, 'beginTransaction', 'query');
+}
+
 function readDriver(tx: any): ObservedTransaction | undefined {
   const { client } = tx.session;
   if (isPgClient(client)) return readPgClient(client);
-  if (!hasMethods(client, 'beginTransaction', 'query')) return undefined;
+  // A client of postgres.js has a watch if Nest provides that too.
+  if (!isMysqlConnection(client)) return readProvided(client);
   return { ...UNSEEN, watch: () => watchMysql(client, isolationLevels.get(tx)) };
 }
 
@@ -144,7 +150,10 @@ function hookTransactions(target: object, outerTx?: object): void {
         isolationLevels.set(tx, level);
         hookTransactions(tx, tx);
         if (!readDriver(tx)?.watch && tx.session !== (outerTx as any)?.session) readQueries(tx.session, watch);
-        return check(work(tx));
+        if (outerTx) return check(work(tx));
+        const { client } = tx.session;
+        if (isPgClient(client) || isMysqlConnection(client)) awaitFirstStatement(client, client, ['query', 'execute']);
+        return check(runInTransaction(readTransaction(tx), () => work(tx)));
       };
       return call([runWork, ...rest]);
     };

@@ -1,6 +1,7 @@
 import { hasMethods } from '../../common/has-methods.js';
 import { LockOptionsError } from '../../common/errors.js';
 import { dialectOf, requireTransaction, type SqlSession } from '../sql-session.js';
+import { afterSenders, beginWithoutCallback, runInTransaction } from '../transactions/beginning.js';
 import {
   after,
   before,
@@ -10,9 +11,10 @@ import {
   type Interceptor,
 } from '../transactions/interceptors.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
+import { traceSavepoints, withTrace } from './knex-trace.js';
 import { ifAny, sqlLibrary, type Library } from './library.js';
 import { TransactionWatch, type ObservedTransaction } from '../transactions/transaction-watch.js';
-import { asOwner, isolationLevels, noteCommit, watchOnce } from '../transactions/watching.js';
+import { isolationLevels, noteCommit, unusedTransactions, watchOnce } from '../transactions/watching.js';
 import { readMessagesOfPg } from './pg.js';
 
 export const knex: Library = sqlLibrary({
@@ -22,16 +24,17 @@ export const knex: Library = sqlLibrary({
     handle: db,
     exclusive: db.client?.dialect === 'sqlite3' ? db.client : undefined,
     isInTransaction: () => db.isTransaction,
-    transaction: (run, options) => db.transaction((trx: object) => run(trx, routeKnex), ifAny(options)),
+    transaction: (run, options) =>
+      withTrace(
+        (work) => db.transaction(work, ifAny(options)),
+        (trx) => run(traceSavepoints(trx), routeKnex),
+      ),
     patched: { packageName: 'knex', isReal: (trx) => hasMethods(trx, 'withUserParams') },
     isEndedByWork: (trx) => trx.isCompleted(),
   }),
   sources: [
     { methods: ['queryBuilder', 'isCompleted'], read: readTransaction },
-    {
-      methods: ['queryBuilder', 'transactionProvider'],
-      attach: ({ client }) => hookOnce(client, { transaction: begin }),
-    },
+    { methods: ['queryBuilder', 'transactionProvider'], attach },
   ],
 });
 
@@ -54,15 +57,34 @@ export function routeKnex(trx: any, gate: StatementGate): object {
   return trx;
 }
 
-const begin: Interceptor = (call, [work, config, outer]) => {
-  const run = (trx: object): unknown => {
-    isolationLevels.set(trx, transaction.isolationLevel);
-    if (!outer) intercept(trx, { commit: (commit, args) => noteCommit(commit(args)) });
-    return work(trx);
+function attach({ client, context }: any): void {
+  hookOnce(client, { transaction: begin });
+  hookOnce(context, {
+    _transaction: (call, args) => (args[0] ? call(args) : beginWithoutCallback(() => call(args), readTransaction)),
+  });
+}
+
+/** Without a callback of the application, Knex passes one of its own. */
+const begin: Interceptor = (call, [work, ...rest]) => {
+  let level: unknown;
+  const run = (trx: any): unknown => {
+    isolationLevels.set(trx, level);
+    awaitFirstStatement(trx);
+    intercept(trx, { commit: (commit, args) => noteCommit(commit(args)) });
+    return runInTransaction(readTransaction(trx), () => work(traceSavepoints(trx)));
   };
-  const transaction: any = asOwner(call, [run, config, outer]);
-  return transaction;
+  return afterSenders(() => {
+    const transaction = withTrace((traced) => call([traced, ...rest]), run);
+    level = transaction.isolationLevel;
+    return transaction;
+  });
 };
+
+/** The event also shows the statements of savepoints. */
+function awaitFirstStatement(trx: any): void {
+  unusedTransactions.add(trx);
+  trx.client.once('query', () => unusedTransactions.delete(trx));
+}
 
 function readTransaction(trx: any): ObservedTransaction {
   // A savepoint commits with its parent.

@@ -1,10 +1,18 @@
 import { hasMethods } from '../../common/has-methods.js';
 import { dialectOfSyntax, forDriver, requireTransaction, type SqlSession } from '../sql-session.js';
+import { afterSenders, beginWithoutCallback, runInTransaction } from '../transactions/beginning.js';
+import { CONNECTION_WAIT_MS } from '../transactions/isolation-level.js';
 import { forMethods, hookOnce, intercept, type Interceptor } from '../transactions/interceptors.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
 import { allowOnly, sqlLibrary, type Library } from './library.js';
-import { CONNECTION_WAIT_MS, TransactionWatch, type ObservedTransaction } from '../transactions/transaction-watch.js';
-import { asOwner, interceptUntilEnd, isolationLevels, noteCommit, watchOnce } from '../transactions/watching.js';
+import { TransactionWatch, type ObservedTransaction } from '../transactions/transaction-watch.js';
+import {
+  awaitFirstStatement,
+  interceptUntilEnd,
+  isolationLevels,
+  noteCommit,
+  watchOnce,
+} from '../transactions/watching.js';
 import { waitAtMost } from '../../common/promises.js';
 import { systemRuntime } from '../../common/runtime.js';
 
@@ -69,15 +77,13 @@ function attach(db: any): void {
     return object;
   };
   const execute: Interceptor = (call, [work], builder) => {
-    const noteBegin = (trx: any): object => {
-      // The copies and savepoints of a transaction have its connection.
-      void trx
-        .getExecutor()
-        .provideConnection(async (connection: object) => note(connection, isolationLevels.get(builder)));
-      return trx;
+    const noteBegin = (trx: any): ObservedTransaction | undefined => {
+      noteConnection(trx, isolationLevels.get(builder));
+      return readTransaction(trx);
     };
-    if (!work) return call([]).then(noteBegin);
-    return noteCommit(asOwner(call, [(trx: object) => work(noteBegin(trx))]));
+    if (!work) return beginWithoutCallback(() => call([]), noteBegin);
+    const run = (trx: object): unknown => runInTransaction(noteBegin(trx), () => work(trx));
+    return noteCommit(afterSenders(() => call([run])));
   };
   for (const builder of [db.transaction(), db.startTransaction()])
     hookOnce(Object.getPrototypeOf(builder), {
@@ -85,6 +91,14 @@ function attach(db: any): void {
       setAccessMode: (call, args, self) => note(call(args), isolationLevels.get(self)),
       execute,
     });
+}
+
+/** The copies and savepoints of a transaction have its connection. */
+function noteConnection(trx: any, level: unknown): void {
+  void trx.getExecutor().provideConnection(async (connection: object) => {
+    isolationLevels.set(connection, level);
+    awaitFirstStatement(connection, connection, ['executeQuery', 'streamQuery']);
+  });
 }
 
 const watches = new WeakMap<object, Promise<TransactionWatch>>();
@@ -126,7 +140,7 @@ async function findWatch(trx: any): Promise<TransactionWatch> {
 function watchConnection(connection: object, watch: TransactionWatch): TransactionWatch {
   return interceptUntilEnd(connection, watch, {
     executeQuery: watch.readStatements(),
-    streamQuery: watch.use,
+    streamQuery: watch.using('read'),
     // Some dialects end a transaction without a statement.
     commitTransaction: watch.ending(true),
     rollbackTransaction: (call, args) => (args[0] ? call(args) : watch.ending(false)(call, args)),

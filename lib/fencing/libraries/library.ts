@@ -6,6 +6,9 @@ import { SqlGuard, type MarkedBy, type SqlGuardOptions } from '../transactions/s
 import type { StatementGate } from '../transactions/statement-gate.js';
 import type { ObservedTransaction } from '../transactions/transaction-watch.js';
 
+/** Returns the transaction that an object of any library stands for. */
+export type ReadTransaction = (tx: object) => ObservedTransaction;
+
 /** One kind of object that leads to the transactions of the application. */
 export interface Source {
   /** They identify the object. One is not enough, because a payment service can have `getTransactionStatus` too. */
@@ -18,9 +21,9 @@ export interface Source {
    * Returns the transaction that the object stands for. Only its `watch` changes an object.
    * @param readInner does the same for an object of another library
    */
-  readonly read?: (object: any, readInner: (tx: object) => ObservedTransaction) => ObservedTransaction | undefined;
-  /** Wraps a provider, to see what only the code that begins a transaction knows. */
-  readonly attach?: (provider: any) => void;
+  readonly read?: (object: any, readInner: ReadTransaction) => ObservedTransaction | undefined;
+  /** Wraps a provider, to see each transaction that it begins. */
+  readonly attach?: (provider: any, readInner: ReadTransaction) => void;
 }
 
 /** All that the package knows about one ORM or driver. */

@@ -1,11 +1,20 @@
 import { hasMethods } from '../../common/has-methods.js';
 import { LockOptionsError } from '../../common/errors.js';
 import { dialectOf, requireTransaction, type SqlSession } from '../sql-session.js';
+import { afterSenders, beginWithoutCallback, runInTransaction } from '../transactions/beginning.js';
 import { forMethods, hookOnce, intercept } from '../transactions/interceptors.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
 import { routeKnex } from './knex.js';
 import { routeKysely } from './kysely.js';
-import { callUnseen, refuseOptions, sqlLibrary, type Library, type SqlDatabase } from './library.js';
+import {
+  callUnseen,
+  refuseOptions,
+  sqlLibrary,
+  type Library,
+  type ReadTransaction,
+  type SqlDatabase,
+} from './library.js';
+import { EntityChanges, hasEntities } from './mikro-orm-changes.js';
 import type { ObservedTransaction, TransactionWatch } from '../transactions/transaction-watch.js';
 import { isolationLevels, noteCommit } from '../transactions/watching.js';
 
@@ -40,10 +49,6 @@ function sessionOf(em: any): SqlSession {
   };
 }
 
-function hasEntities(em: any): boolean {
-  return em.getUnitOfWork(false).getIdentityMap().keys().length > 0;
-}
-
 function openManager(em: any): SqlDatabase {
   const hasEarlierEntities = hasEntities(em);
   return {
@@ -51,6 +56,7 @@ function openManager(em: any): SqlDatabase {
     pool: em.config,
     exclusive: dialectOfManager(em) === 'sqlite' ? em.config : undefined,
     isInTransaction: () => em.isInTransaction(),
+    isSavepointOf: (tx) => isSavepointOf(em.getTransactionContext(), tx.getTransactionContext()),
     fork: () => em.fork(),
     async transaction(run, options) {
       refuseOptions(options, 'ctx', 'propagation');
@@ -102,31 +108,57 @@ async function flush(em: any): Promise<void> {
   const restore = intercept(em, { flush: async () => restore() });
 }
 
-function attach(em: any): void {
-  const isOutermost = (trx: any): boolean => !trx?.parentTransaction && !trx?.savepointName;
+/** Version 6 has savepoints of Knex, and version 7 those of Kysely. */
+function isOutermost(trx: any): boolean {
+  return !trx?.parentTransaction && !trx?.savepointName;
+}
+
+/** The transaction around each savepoint that `attach` has seen. */
+const parents = new WeakMap<object, object>();
+
+function isSavepointOf(trx: any, outer: object): boolean {
+  const parent = trx && (parents.get(trx) ?? trx.parentTransaction);
+  return parent !== undefined && (parent === outer || isSavepointOf(parent, outer));
+}
+
+function attach(em: any, readInner: ReadTransaction): void {
   hookOnce(em.driver.getConnection('write'), {
     async begin(call, args) {
-      const trx: object = await call(args);
       const { ctx, isolationLevel } = args[0] ?? {};
+      const trx: object = await (ctx ? call(args) : afterSenders(() => call(args)));
       isolationLevels.set(trx, ctx ? isolationLevels.get(ctx) : isolationLevel);
+      if (ctx && ctx !== trx) parents.set(trx, ctx);
       return trx;
     },
     commit: (call, args) => noteCommit(call(args), () => isOutermost(args[0])),
   });
+  hookOnce(Object.getPrototypeOf(em), {
+    transactional(call, [work, ...rest], self) {
+      const outer: unknown = callUnseen(self, 'getTransactionContext');
+      const run = (fork: any): unknown => {
+        const trx = fork.getTransactionContext();
+        const isNew = trx && trx !== outer && !parents.has(trx);
+        return isNew ? runInTransaction(readManager(fork, readInner), () => work(fork)) : work(fork);
+      };
+      return call([run, ...rest]);
+    },
+    begin: (call, args, self) =>
+      args[0]?.ctx
+        ? call(args)
+        : beginWithoutCallback(
+            () => call(args),
+            () => readManager(self, readInner),
+          ),
+  });
 }
 
-function readManager(em: any, readInner: (tx: object) => ObservedTransaction): ObservedTransaction | undefined {
+function readManager(em: any, readInner: ReadTransaction): ObservedTransaction | undefined {
   const trx: object | undefined = callUnseen(em, 'getTransactionContext');
   const inner = trx && readInner(trx);
   if (!inner?.watch) return inner;
   const watch = async (): Promise<TransactionWatch | undefined> => {
     const found = await inner.watch!();
-    const current = em.getContext?.(false) ?? em;
-    found?.delaysChanges(() => {
-      if (current.getUnitOfWork(false).getPersistStack().size > 0) return 'written';
-      // Work can have changed an entity that its caller has loaded.
-      return hasEntities(current) ? 'unknown' : 'unused';
-    });
+    found?.delaysChanges(new EntityChanges(em.getContext?.(false) ?? em));
     return found;
   };
   return { ...inner, watch };

@@ -6,9 +6,8 @@ import { isClaimed, TABLE, type Claim } from '../fence.js';
 import type { Database, Failure, Guard } from '../transactions/database.js';
 import { createHandle, forMethods } from '../transactions/interceptors.js';
 import { ONLY_THE_GUARD_MAY_END } from '../transactions/statement-gate.js';
-import { callUnseen, ifAny, unsupportedDatabase, type Library } from './library.js';
-import { TransactionWatch, type ObservedTransaction } from '../transactions/transaction-watch.js';
-import { interceptUntilEnd, watchOnce } from '../transactions/watching.js';
+import { ifAny, unsupportedDatabase, type Library } from './library.js';
+import { MONGO_SOURCES, sessionsOfHandles } from './mongodb-watch.js';
 
 /** A transaction of MongoDB. A session alone doesn't say which database has the tokens. */
 export interface MongoTransaction {
@@ -34,7 +33,7 @@ export const mongodb: Library = {
         connection.transaction((session: unknown) => run(new MongoGuard(connection, session)), ifAny(options)),
     };
   },
-  sources: [{ methods: ['withTransaction', 'advanceClusterTime'], read: readSession }],
+  sources: MONGO_SOURCES,
 };
 
 function connectionOf(mongoose: any): any {
@@ -99,6 +98,7 @@ class MongoGuard implements Guard {
     this.tx = createHandle(session, forMethods(['commitTransaction', 'abortTransaction', 'endSession'], refuse), {
       hasEnded: () => this.#isClosed || session.hasEnded || !session.inTransaction(),
     });
+    sessionsOfHandles.set(this.tx, session);
   }
 
   async identify(): Promise<string> {
@@ -127,20 +127,4 @@ class MongoGuard implements Guard {
       throw cause;
     }
   }
-}
-
-function readSession(session: object): ObservedTransaction {
-  return { isOpen: () => callUnseen(session, 'inTransaction'), watch: () => watchOnce(session, watchSession) };
-}
-
-/** Each transaction of MongoDB reads from a snapshot. */
-function watchSession(session: object): TransactionWatch {
-  const watch = new TransactionWatch(undefined, 'snapshot');
-  watch.statementsAreShown();
-  return interceptUntilEnd(session, watch, {
-    // The driver asks this before each operation.
-    inTransaction: watch.use,
-    commitTransaction: watch.ending(true),
-    abortTransaction: watch.ending(false),
-  });
 }

@@ -6,6 +6,7 @@ import type { LibraryOptions } from '../transactions/database.js';
 import { before, createHandle, forMethods, intercept } from '../transactions/interceptors.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
 import { allowOnly, isolationClause, sqlLibrary, type Library, type RunGuarded } from './library.js';
+import { createSources } from './postgres-js-watch.js';
 
 /** postgres.js, and `Bun.SQL`, which has the same methods. */
 export const postgresJs: Library = sqlLibrary({
@@ -25,6 +26,7 @@ export const postgresJs: Library = sqlLibrary({
     },
     isEndedByWork: (_tx, error) => hasCode(error, 'TRANSACTION_ROLLED_BACK'),
   }),
+  sources: createSources(sessionOf),
 });
 
 /** Only `Bun.SQL` has adapters. */

@@ -2,8 +2,12 @@ import { hasMethods } from '../../common/has-methods.js';
 import { LockOptionsError } from '../../common/errors.js';
 import { hasCode } from '../database-errors.js';
 import { requireTransaction, type SqlSession } from '../sql-session.js';
-import { intercept, type Interceptor } from '../transactions/interceptors.js';
+import { runInTransaction } from '../transactions/beginning.js';
+import { after, hookOnce, intercept, type Interceptor } from '../transactions/interceptors.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
+import { textOf } from '../transactions/statement-kinds.js';
+import { TransactionWatch, type ObservedTransaction } from '../transactions/transaction-watch.js';
+import { provide, readProvided, watchPromise } from '../transactions/watching.js';
 import { ifAny, sqlLibrary, type Library } from './library.js';
 
 /** Version 8 shares no method with earlier versions of Prisma. */
@@ -23,7 +27,14 @@ export const prisma8: Library = sqlLibrary({
       patched: { packageName: '@prisma/orm-postgres', isReal: (tx) => hasMethods(tx, 'toSql') },
     };
   },
+  sources: [
+    { methods: ['toSql', 'runtime'], attach: (db) => hookOnce(db, { transaction: begin }) },
+    { methods: ['toSql', 'execute'], read: (tx) => (isTransaction(tx) ? readTransaction(tx) : undefined) },
+  ],
 });
+
+/** What sees the statements of a transaction: the gate of `fencedTransaction`, or only a watch. */
+type Gate = Pick<StatementGate, 'send' | 'savepoint' | 'noteError'> & { check(statement: unknown): unknown };
 
 function isTransaction(db: object): boolean {
   return 'invalidated' in db;
@@ -58,7 +69,7 @@ function sessionOf(tx: any): SqlSession {
 /** Prisma needs the type of each column. The guard reads a claim, a setting, or the text of an expression. */
 function columnsOf(sql: string): object {
   const text = { codecId: 'pg/text@1', nullable: true };
-  if (sql.startsWith('SHOW')) return { transaction_isolation: text };
+  if (sql.startsWith('SHOW')) return { [sql.slice('SHOW '.length)]: text };
   if (!sql.startsWith('INSERT')) return { value: text };
   return { token: 'pg/int8@1', ...(sql.endsWith('AS timeout') && { timeout: text }) };
 }
@@ -72,11 +83,11 @@ function routeTransaction(tx: any, gate: StatementGate): object {
 }
 
 /** Routes the statements of a transaction through the gate, with those of its savepoints and of each call of the ORM. */
-function route(scope: any, gate: StatementGate): object {
-  const execute: Interceptor = (call, args) => gate.send(textOf(args[0]), () => call(args));
+function route(scope: any, gate: Gate): object {
+  const execute: Interceptor = (call, args) => gate.send(statementOf(args[0]), () => call(args));
   const query: Interceptor = (call, args) => {
     const rows = call(args);
-    return new rows.constructor(readRows(rows, textOf(args[0]), gate));
+    return new rows.constructor(readRows(rows, statementOf(args[0]), gate));
   };
   const startActivity: Interceptor = async (call, args) => route(await call(args), gate);
   intercept(scope, {
@@ -91,8 +102,48 @@ function route(scope: any, gate: StatementGate): object {
   return scope;
 }
 
+const begin: Interceptor = (call, [work, ...rest]) =>
+  watchPromise(
+    (register, check) => {
+      const run = (tx: object): unknown => {
+        route(tx, toGate(register(tx)));
+        return check(runInTransaction(readProvided(tx), () => work(tx)));
+      };
+      return call([run, ...rest]);
+    },
+    (tx) => {
+      const watch = new TransactionWatch(() => sessionOf(tx), rest[0]?.isolationLevel);
+      watch.statementsAreShown();
+      return watch;
+    },
+  );
+
+function toGate(watch: TransactionWatch): Gate {
+  const check = (statement: unknown): unknown =>
+    watch.noteStatement(textOf(statement)) === 'rollback' && watch.rolledBackTo(undefined);
+  return {
+    check,
+    noteError: (error) => void watch.noteError(error),
+    async send(statement, run) {
+      check(statement);
+      return await run();
+    },
+    savepoint:
+      (routeNested) =>
+      (call, [work, ...rest]) => {
+        const undo = watch.savepointBegun();
+        const run = (nested: object): unknown => work(provide(routeNested(nested), watch));
+        return after(call([run, ...rest]), (hasSucceeded) => hasSucceeded || undo());
+      },
+  };
+}
+
+function readTransaction(tx: any): ObservedTransaction {
+  return readProvided(tx) ?? { isOpen: () => !tx.invalidated };
+}
+
 /** Prisma sends a query when its first row is requested. */
-async function* readRows(rows: AsyncIterable<unknown>, text: unknown, gate: StatementGate): AsyncGenerator {
+async function* readRows(rows: AsyncIterable<unknown>, text: unknown, gate: Gate): AsyncGenerator {
   gate.check(text);
   try {
     yield* rows;
@@ -102,9 +153,11 @@ async function* readRows(rows: AsyncIterable<unknown>, text: unknown, gate: Stat
   }
 }
 
-/** A prepared statement has its text, and a raw one has the parts of its template. */
-function textOf(plan: any): unknown {
-  return plan?.sql ?? plan?.ast?.parts;
+/** A prepared statement has its text, and a raw one has the parts of its template. Any other has only its verb. */
+function statementOf(plan: any): unknown {
+  return (
+    plan?.sql ?? plan?.ast?.parts?.filter((part: unknown) => typeof part === 'string').join('?') ?? plan?.ast?.kind
+  );
 }
 
 /** Prisma doesn't register its symbols, so only their descriptions identify them. Without one, it returns the name. */

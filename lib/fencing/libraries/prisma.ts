@@ -1,14 +1,16 @@
 import { hasMethods } from '../../common/has-methods.js';
 import { LockOptionsError } from '../../common/errors.js';
+import type { Access } from '../../locks/keeping/keeper.js';
 import { hasCode } from '../database-errors.js';
 import { dialectOf, forDriver, requireTransaction, type SqlSession } from '../sql-session.js';
+import { afterSenders, runInTransaction } from '../transactions/beginning.js';
 import { FailedCommit, type LibraryOptions } from '../transactions/database.js';
 import { after, hookOnce, intercept, type Interceptor } from '../transactions/interceptors.js';
 import { isMissingMark } from '../transactions/sql-guard.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
 import { ifAny, sqlLibrary, type Library, type RunGuarded } from './library.js';
 import { TransactionWatch, type ObservedTransaction } from '../transactions/transaction-watch.js';
-import { asOwner, isolationLevels, noteCommit, UNSEEN } from '../transactions/watching.js';
+import { isolationLevels, noteCommit, UNSEEN } from '../transactions/watching.js';
 import { setImmediate } from '../../common/runtime.js';
 
 const CANNOT_BE_PREPARED = '1295';
@@ -116,11 +118,18 @@ function attach(client: any): void {
     if (typeof work !== 'function') return call(args);
     const isNested = !('$connect' in self);
     const level: unknown = options?.isolationLevel ?? self._engineConfig.transactionOptions.isolationLevel;
-    const run = (tx: object): unknown => {
+    let engine: Engine | undefined;
+    let id: unknown;
+    const run = (tx: any): unknown => {
       isolationLevels.set(tx, isNested ? isolationLevels.get(self) : level);
-      return work(tx);
+      if (isNested) return work(tx);
+      engine = engineOf(tx);
+      engine.running.set((id = idOf(tx)), 'unused');
+      return runInTransaction(readTransaction(tx), () => work(tx));
     };
-    return noteCommit(asOwner(call, [run, ...args.slice(1)]), () => !isNested);
+    const begin = (): Promise<unknown> => call([run, ...args.slice(1)]);
+    if (isNested) return begin();
+    return noteCommit(afterSenders(begin).finally(() => engine?.running.delete(id)));
   };
   if (isReal(client)) hookOnce(client._originalClient, { $transaction });
 }
@@ -135,37 +144,57 @@ interface OpenTransaction {
   readonly stack: readonly unknown[] | undefined;
 }
 
-/** By the engine, and then by the id of the transaction. */
-const openTransactions = new WeakMap<object, Map<unknown, OpenTransaction>>();
+/** The transactions of one client, by their id. */
+interface Engine {
+  readonly open: Map<unknown, OpenTransaction>;
+  /** Those that a provider has begun, and that have not ended. */
+  readonly running: Map<unknown, 'unused' | 'used'>;
+}
+
+const engines = new WeakMap<object, Engine>();
+
+function engineOf(tx: any): Engine {
+  return engines.getOrInsertComputed(tx._engine, () => watchClient(tx));
+}
+
+function idOf(tx: any): unknown {
+  let id: unknown;
+  // The callback gets the transaction at once, and sends nothing.
+  void tx._createPrismaPromise(async (given: { id: unknown }) => (id = given.id)).then();
+  return id;
+}
 
 async function watchTransaction(tx: any): Promise<TransactionWatch | undefined> {
   const stack: unknown[] | undefined = tx[SCOPE]?.scopeState?.stack;
   if (stack?.length === 0) return undefined;
-  const open = openTransactions.getOrInsertComputed(tx._engine, () => watchClient(tx));
-  let id: unknown;
-  // The callback gets the transaction at once, and sends nothing.
-  void tx._createPrismaPromise(async (given: { id: unknown }) => (id = given.id)).then();
+  const { open, running } = engineOf(tx);
+  const id = idOf(tx);
   const known = open.get(id);
   if (known) return known.watch;
   const level = tx._activeProvider === 'mongodb' ? 'snapshot' : isolationLevels.get(tx);
   const watch = new TransactionWatch(() => sessionOf(tx), level);
   watch.statementsAreShown();
+  if (running.get(id) === 'unused') watch.hasJustBegun();
   open.set(id, { watch, stack });
   watch.onEnd(() => open.delete(id));
   // Only a statement shows whether a transaction of version 6 has ended already.
-  if (!stack)
+  if (!stack && !running.has(id))
     await tx.$queryRawUnsafe('SELECT 1').catch((error: any) => error?.code === TRANSACTION_CLOSED && watch.end(false));
   return watch;
 }
 
 /** All transactions of a client share its engine and its handler of requests. */
-function watchClient({ _engine: engine, _requestHandler: handler }: any): Map<unknown, OpenTransaction> {
-  const open = new Map<unknown, OpenTransaction>();
+function watchClient({ _engine: engine, _requestHandler: handler }: any): Engine {
+  const open: Engine['open'] = new Map();
+  const running: Engine['running'] = new Map();
   const request: Interceptor = (call, args) => {
-    const [{ transaction: given, action, args: statement }] = args;
+    const [{ transaction: given, model, action, args: statement }] = args;
+    if (running.has(given?.id)) running.set(given.id, 'used');
     const watch = open.get(given?.id)?.watch;
-    if (/^(?:create|update|upsert|delete)/.test(action)) watch?.written();
-    return watch ? watch.readStatements()(() => call(args), [statement?.query]) : call(args);
+    if (!watch) return call(args);
+    if (model === undefined) return watch.readStatements()(() => call(args), [statement?.query]);
+    watch.noteAccess(accessOf(action, watch));
+    return after(call(args), (hasSucceeded, error) => hasSucceeded || watch.noteError(error));
   };
   const transaction: Interceptor = (call, args) => {
     const [action, , info] = args;
@@ -182,5 +211,10 @@ function watchClient({ _engine: engine, _requestHandler: handler }: any): Map<un
   };
   intercept(handler, { request });
   intercept(engine, { transaction });
-  return open;
+  return { open, running };
+}
+
+function accessOf(action: string, { dialect }: TransactionWatch): Access {
+  if (!/^(?:create|update|upsert|delete)/.test(action)) return 'read';
+  return action.startsWith('create') || dialect === 'mysql' ? 'blind write' : 'write';
 }

@@ -1,10 +1,11 @@
 import { hasMethods } from '../../common/has-methods.js';
 import { dialectOf, forDriver, requireTransaction, type SqlSession } from '../sql-session.js';
+import { afterSenders, beginWithoutCallback, runInTransaction } from '../transactions/beginning.js';
 import { before, forMethods, hookOnce, intercept, type Interceptor } from '../transactions/interceptors.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
 import { refuseOptions, sqlLibrary, unsupportedDatabase, type Library } from './library.js';
 import { TransactionWatch, type ObservedTransaction } from '../transactions/transaction-watch.js';
-import { asOwner, noteCommit, watchOnce } from '../transactions/watching.js';
+import { awaitFirstStatement, noteCommit, watchOnce } from '../transactions/watching.js';
 import { readMessagesOfPg } from './pg.js';
 
 /** Those of the drivers. */
@@ -35,7 +36,7 @@ export const sequelize: Library = sqlLibrary({
       read: (db) => readTransaction(Object.getPrototypeOf(db).constructor._cls?.get('transaction')),
       attach({ queryInterface }) {
         hookOnce(queryInterface, { commitTransaction });
-        hookOnce(queryInterface.sequelize, { transaction: asOwner });
+        hookOnce(queryInterface.sequelize, { transaction: begin });
       },
     },
     { methods: ['afterCommit', 'rollback'], read: readTransaction },
@@ -70,6 +71,19 @@ function route(transaction: any, gate: StatementGate, atEnd: (cleanUp: () => voi
   return transaction;
 }
 
+const begin: Interceptor = (call, args) => {
+  const isSavepoint = Boolean(args[0]?.transaction);
+  if (isSavepoint) return call(args);
+  const noteBegin = (transaction: any): ObservedTransaction | undefined => {
+    awaitFirstStatement(transaction, transaction.connection, [...STATEMENT_METHODS, 'execSql']);
+    return readTransaction(transaction);
+  };
+  const work = args.at(-1);
+  if (typeof work !== 'function') return beginWithoutCallback(() => call(args), noteBegin);
+  const run = (transaction: object): unknown => runInTransaction(noteBegin(transaction), () => work(transaction));
+  return afterSenders(() => call([...args.slice(0, -1), run]));
+};
+
 const commitTransaction: Interceptor = (call, args) => {
   // Version 5 needs its own promise of Bluebird back. Its caller handles an error.
   const commit = call(args);
@@ -90,8 +104,8 @@ function watchTransaction(transaction: any): TransactionWatch {
   readMessagesOfPg(watch, connection);
   const restore = intercept(connection, {
     ...forMethods(STATEMENT_METHODS, watch.readStatements()),
+    execSql: before((request) => watch.noteStatement(request?.sqlTextOrProcedure ?? '')),
     // The driver of SQL Server has methods for savepoints, which take a callback and the name.
-    execSql: watch.use,
     saveTransaction: before((_callback, name) => watch.savepointSet(name)),
     rollbackTransaction: before((_callback, name) => watch.rolledBackTo(name)),
   });

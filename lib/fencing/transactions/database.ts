@@ -15,6 +15,8 @@ export interface Database {
   readonly exclusive?: object | undefined;
   /** Whether the argument belongs to a transaction that only the application can commit. */
   isInTransaction?(): boolean;
+  /** Whether `handle` stands for a savepoint in this transaction. The work of a nested call then gets `handle`. */
+  isSavepointOf?(tx: any): boolean;
   /** Whether the library has ended the transaction with this error. Later errors of the work only follow from it. */
   isTimeout?(error: unknown): boolean;
   /** Returns the main object for a nested call that gets its own transaction, if it can't be this one. */

@@ -2,6 +2,7 @@ import { LockOptionsError } from '../../common/errors.js';
 import { waitAtMost } from '../../common/promises.js';
 import { systemRuntime } from '../../common/runtime.js';
 import type { HeldLock } from '../../locks/holding/held-lock.js';
+import { awaitSenders } from '../../locks/keeping/listener-loan.js';
 import { findScope } from '../../locks/units/lock-scope.js';
 import type { Claim } from '../fence.js';
 import { findLibrary } from '../libraries/index.js';
@@ -42,7 +43,8 @@ export async function joinOrRun(db: any, request: Request): Promise<unknown> {
   if (outerCalls.length === 0) return runInOrder(database, { ...request, isAwaited: await isAwaitedByCallback() });
 
   const joinable = outerCalls.find(
-    ({ transaction }) => transaction.tx === database.handle || transaction.database.handle === database.handle,
+    ({ transaction: { tx, database: outer } }) =>
+      tx === database.handle || outer.handle === database.handle || database.isSavepointOf?.(tx),
   )?.transaction;
   const fork = (): Database => (joinable && database.fork ? library.open(database.fork()) : database);
   const callsOfJoinable = outerCalls.filter(({ transaction }) => transaction === (joinable ?? transaction));
@@ -50,15 +52,16 @@ export async function joinOrRun(db: any, request: Request): Promise<unknown> {
   // A second transaction could wait for the connection or the rows of the first one, which waits for it.
   if (!joinable) throw cannotJoin();
   if (hasOtherLock(request, callsOfJoinable, joinable)) await waitUntilAwaited(joinable);
-  if (joinable.isOpen) return join(joinable, request);
+  if (joinable.isOpen)
+    return join(joinable, request, database.isSavepointOf?.(joinable.tx) ? database.handle : undefined);
   // A call that the outer work has not awaited may still be a part of it, such as the credit after a failed debit.
   await waitAtMost(systemRuntime, OUTER_WAIT_MS, joinable.ended);
   if (!joinable.hasCommitted) throw outerFailed();
   return runInOrder(fork(), request);
 }
 
-function join(transaction: GuardedTransaction, request: Request): Promise<unknown> {
-  return transaction.join(request, noteClaim(request.claim, transaction.tx));
+function join(transaction: GuardedTransaction, request: Request, savepoint?: object): Promise<unknown> {
+  return transaction.join(request, noteClaim(request.claim, transaction.tx), savepoint);
 }
 
 function poolOf({ pool, handle }: Database): object {
@@ -147,6 +150,8 @@ function isClaimOf(claim: Claim, lock: HeldLock): boolean {
  * that they then wait for each other. So the call fails if it gets no connection, and warns if it takes long.
  */
 async function runBesideOuter(outerCalls: readonly Call[], database: Database, request: Request): Promise<unknown> {
+  // That wait must not count toward the limits below.
+  await awaitSenders();
   for (const { transaction: outer } of outerCalls) {
     const needsSameObject = database.exclusive !== undefined && database.exclusive === outer.database.exclusive;
     if (!needsSameObject && !outer.hasClaimedPartOf(request.claim)) continue;

@@ -84,6 +84,7 @@ export class SqlGuard implements Guard {
     this.#session = options.sessionOf(original);
     this.#gate = new StatementGate(this.#session.dialect, probeOf(this.#session), patches);
     this.tx = route(this.#gate);
+    this.#gate.routed(this.tx);
     // Nothing is recognized through a Proxy, such as the handle of a connection of pg.
     this.source = isProxy(this.tx) ? original : this.tx;
   }

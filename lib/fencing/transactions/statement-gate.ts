@@ -14,6 +14,9 @@ export const ONLY_THE_GUARD_MAY_END = 'Only fencedTransaction may end this trans
 
 const ignore = (): void => undefined;
 
+/** What the work of `fencedTransaction` has got, by what the callback of one of its savepoints has got. */
+export const transactionsOfSavepoints = new WeakMap<object, object>();
+
 /** The turn in the queue of a gate that has started the running code. */
 const turns = new AsyncLocalStorage<object>();
 
@@ -35,6 +38,7 @@ export class StatementGate {
   #currentTurn: object | undefined;
   #runningStatements = 0;
   #connection: unknown;
+  #tx: object | undefined;
   #watch: TransactionWatch | undefined;
   /** `doubtful` after a statement that may have ended the transaction, until the probe has asked the server. */
   #status: 'open' | 'doubtful' | 'probing' = 'open';
@@ -62,6 +66,11 @@ export class StatementGate {
     this.#connection = connection;
   }
 
+  /** @param tx what the work gets */
+  routed(tx: object): void {
+    this.#tx = tx;
+  }
+
   /** For a library that shows its statements and savepoints only here. */
   reportTo(watch: TransactionWatch): void {
     this.#watch = watch;
@@ -73,12 +82,17 @@ export class StatementGate {
    * @param route returns what the callback gets
    */
   savepoint(route: (nested: any) => object): Interceptor {
+    const routeAndNote = (nested: object): object => {
+      const routed = route(nested);
+      if (this.#tx) transactionsOfSavepoints.set(routed, this.#tx);
+      return routed;
+    };
     return async (call, args) => {
       this.check();
       // A watch that begins inside of the savepoint has no other work.
       const undo = this.#watch?.savepointBegun() ?? (() => this.#watch?.rolledBackTo(undefined));
       try {
-        return await replacingTransaction(route)(call, args);
+        return await replacingTransaction(routeAndNote)(call, args);
       } catch (error) {
         undo();
         throw error;

@@ -1,14 +1,13 @@
 import { isPromise } from 'node:util/types';
 import { ignoringErrors } from '../../common/passive-reading.js';
-import { waitAtMost } from '../../common/promises.js';
-import { systemRuntime } from '../../common/runtime.js';
-import { Keeper, type ObservedKeeper, type Snapshot, type Use } from '../../locks/keeping/keeper.js';
-import { scopesOf } from '../../locks/units/lock-scope.js';
+import { Keeper, type Access, type ObservedKeeper, type Snapshot, type Use } from '../../locks/keeping/keeper.js';
+import { currentUnits } from '../../locks/units/unit.js';
 import { hasCode, IN_FAILED_TRANSACTION, ROLLBACKS } from '../database-errors.js';
-import { read } from '../sql-dialects.js';
 import type { SqlDialect, SqlSession } from '../sql-session.js';
 import { after, before, type Interceptor } from './interceptors.js';
+import { IsolationLevel } from './isolation-level.js';
 import { probeOf } from './server-status.js';
+import { accessesOf } from './statement-access.js';
 import { kindOf, splitStatements, textOf } from './statement-kinds.js';
 
 /** A transaction of any database library. */
@@ -17,71 +16,87 @@ export type ObservedTransaction = ObservedKeeper<TransactionWatch>;
 const SAVEPOINT =
   /^(?:(savepoint|save\s+transaction)|(release)(?:\s+savepoint)?|rollback\s+(?:(?:work\s+|transaction\s+)?to(?:\s+savepoint)?|transaction))\s+["`]?([^\s"`]+)/i;
 const ROLLBACK = /^(?:rollback|abort|prepare)\b/i;
-const WRITE = /^(?:insert|update|delete|replace|merge)\b/i;
-const SNAPSHOT_LEVEL = /repeatable.?read|snapshot/i;
-/** Neither takes a snapshot. MySQL shows only the level of the session, and older versions call it `tx_isolation`. */
-const SHOW_LEVEL: Partial<Record<SqlDialect, string>> = {
-  postgres: 'SHOW transaction_isolation',
-  mysql: "SHOW VARIABLES LIKE 't%_isolation'",
-};
-/** A stream can keep the connection, while its reader awaits the locked call. */
-export const CONNECTION_WAIT_MS = 1000;
+
+/** The changes that a library sends only at the commit. */
+export interface UnsentChanges {
+  /** Returns what the library has now. */
+  read(): Use;
+  /** Returns a function that tells later whether they have changed. */
+  watch(): () => boolean;
+}
 
 /** What happens to one transaction of the application, from the first locked call in it until its end. */
 export class TransactionWatch extends Keeper implements Snapshot {
   readonly #session: SqlSession | undefined;
   readonly #savepoints: { readonly name: unknown; readonly workCount: number }[] = [];
-  #level: unknown;
-  #levelFound: Promise<void> | undefined;
+  readonly #level: IsolationLevel;
   /** Undefined if nothing shows its statements. */
   #uses: number | undefined;
-  readonly #writers = new WeakSet<object>();
-  #readUnsent = (): Use => 'unused';
+  #isUnused = false;
+  #unsent: UnsentChanges | undefined;
   /** `doubtful` after a statement that may have rolled it back. With `verified`, other code finds that out. */
   #status: 'open' | 'doubtful' | 'verified' = 'open';
 
   /** @param level the isolation level in the options of the transaction, in the spelling of its library */
   constructor(openSession?: () => SqlSession, level?: unknown) {
     super();
-    this.#level = level;
     // It throws for a database whose statements are unknown, such as SQL Server.
     this.#session = openSession && ignoringErrors(openSession);
+    this.#level = new IsolationLevel(this.#session, level);
+  }
+
+  override get snapshot(): Snapshot {
+    return this;
+  }
+
+  override get showsUse(): boolean {
+    return this.#uses !== undefined;
   }
 
   get hasSnapshot(): boolean {
-    return SNAPSHOT_LEVEL.test(String(this.#level));
+    return this.#level.hasSnapshot;
   }
 
-  get showsUse(): boolean {
-    return this.#uses !== undefined;
+  get isUnused(): boolean {
+    return this.#isUnused && this.showsUse;
+  }
+
+  get dialect(): SqlDialect | undefined {
+    return this.#session?.dialect;
   }
 
   get isVerified(): boolean {
     return this.#status === 'verified';
   }
 
-  override async findSnapshot(): Promise<Snapshot> {
-    if (!this.#level) await (this.#levelFound ??= waitAtMost(systemRuntime, CONNECTION_WAIT_MS, this.#askForLevel()));
-    return this;
+  findLevel(): Promise<void> {
+    return this.#level.find();
   }
 
   /** Any statement leaves a doubt, because a queue can send one of the work in the async context of its caller. */
-  override watchUse(work: object): () => Use {
+  override watchUse(): () => Use {
     const uses = this.#uses;
     return () => {
-      const unsent = this.#readUnsent();
-      if (this.#writers.has(work) || unsent === 'written') return 'written';
-      return uses !== undefined && uses === this.#uses ? unsent : 'unknown';
+      const unsent = this.#unsent?.read() ?? 'unused';
+      return unsent === 'written' || (uses !== undefined && uses === this.#uses) ? unsent : 'unknown';
     };
+  }
+
+  override watchChanges(): () => boolean {
+    return this.#unsent?.watch() ?? super.watchChanges();
+  }
+
+  /** For a new watch whose transaction has sent no statement yet. */
+  hasJustBegun(): void {
+    this.#isUnused = true;
   }
 
   statementsAreShown(): void {
     this.#uses ??= 0;
   }
 
-  /** For a library that sends changes only at the commit. */
-  delaysChanges(readUnsent: () => Use): void {
-    this.#readUnsent = readUnsent;
+  delaysChanges(unsent: UnsentChanges): void {
+    this.#unsent = unsent;
   }
 
   /** Other code will report a rollback that the library hides. */
@@ -90,11 +105,13 @@ export class TransactionWatch extends Keeper implements Snapshot {
   }
 
   hasBegunWith(level: unknown): void {
-    this.#level ??= level;
+    this.#level.hasBegunWith(level);
   }
 
-  /** For a method that uses the transaction without showing a statement. Throws like `noteStatement`. */
-  readonly use: Interceptor = before(() => this.#used());
+  /** For a method that uses the transaction without showing a statement. Throws like `noteAccess`. */
+  using(access: Access): Interceptor {
+    return before(() => this.noteAccess(access));
+  }
 
   /** For a method that gets each statement as its first argument, and returns a promise or calls its last argument. */
   readStatements(): Interceptor {
@@ -122,8 +139,14 @@ export class TransactionWatch extends Keeper implements Snapshot {
     return (call, args) => after(call(args), (hasSucceeded) => isEnd() && this.end(commits && hasSucceeded));
   }
 
-  written(): void {
-    for (const scope of scopesOf()) this.#writers.add(scope);
+  /**
+   * Call this before a statement is sent.
+   * @throws LockOptionsError if the running work must not use the transaction in this way
+   */
+  noteAccess(access: Access): void {
+    for (const { keeperUser } of currentUnits()) keeperUser?.used(this, access);
+    if (access !== 'none') this.#isUnused = false;
+    if (this.#uses !== undefined) this.#uses++;
   }
 
   /**
@@ -139,8 +162,8 @@ export class TransactionWatch extends Keeper implements Snapshot {
     if (kind === 'ending' && (this.#session || statements.length === 1))
       return statements.some((statement) => ROLLBACK.test(statement)) ? 'rollback' : 'commit';
     if (kind === 'unknown') this.#doubt();
-    this.#used();
-    if (statements.some((statement) => WRITE.test(statement))) this.written();
+    if (statements.length === 0) this.noteAccess('other');
+    for (const access of statements.flatMap((statement) => accessesOf(statement, dialect))) this.noteAccess(access);
     return undefined;
   }
 
@@ -184,11 +207,6 @@ export class TransactionWatch extends Keeper implements Snapshot {
     this.#savepoints.length = index + 1;
   }
 
-  #used(): void {
-    for (const { snapshotCheck } of scopesOf()) snapshotCheck?.used(this);
-    if (this.#uses !== undefined) this.#uses++;
-  }
-
   #indexOf(name: unknown): number {
     return this.#savepoints.findLastIndex((savepoint) => savepoint.name === name);
   }
@@ -205,11 +223,6 @@ export class TransactionWatch extends Keeper implements Snapshot {
 
   #doubt(): void {
     if (!this.isVerified) this.#status = 'doubtful';
-  }
-
-  async #askForLevel(): Promise<void> {
-    const statement = this.#session && SHOW_LEVEL[this.#session.dialect];
-    if (statement) this.#level = JSON.stringify(await read(this.#session, statement, []));
   }
 }
 

@@ -1,4 +1,3 @@
-import { AsyncResource } from 'node:async_hooks';
 import { LockBusyError, type LockError } from '../../common/errors.js';
 import { formatDuration } from '../../common/format-duration.js';
 import { END_OF_DEFAULT_WAIT } from '../../common/lock-advice.js';
@@ -7,9 +6,9 @@ import type { FailedAttempt, Keys } from './acquirer.js';
 import { isReleased } from '../holding/reentrancy.js';
 import type { LockCallContext } from '../lock-call-context.js';
 import type { LockSettings } from '../lock.options.js';
-import { findAwaitingKeepers } from '../units/awaiting.js';
 import { findScope } from '../units/lock-scope.js';
-import { awaitingUnits, currentUnits, findHandler, hasHandle, type Unit } from '../units/unit.js';
+import type { Surroundings } from '../units/surroundings.js';
+import { findHandler, hasHandle, type Unit } from '../units/unit.js';
 
 /** For how many ttls one holder may keep the key, if other work can be waiting for the call. */
 const TTLS_OF_A_HOLDER = 10;
@@ -23,13 +22,17 @@ export function waitsByDefault({ hasOwnWait }: LockSettings, handler = findHandl
   return handler?.waitsByDefault === true && !hasOwnWait;
 }
 
+/** The code that outlasts its handler can be a timer, whose calls must build no backlog. So each waits for only one ttl. */
+export function afterEndOfHandler(settings: LockSettings): LockSettings {
+  return { ...settings, waitMs: Math.max(settings.waitMs, settings.ttlMs) };
+}
+
 /**
  * The wait of a call that nobody would repeat. It has a limit only if other work can be waiting for the call, because
  * that can be a deadlock which no lock shows, as with a row or the only slot of a worker. See docs/messages.md#calls-that-wait.
  */
 export class DefaultWait {
   readonly settings: LockSettings;
-  readonly #caller = new AsyncResource('LockCall');
   readonly #startedAt: number;
   #looks = 0;
   #holder = '';
@@ -44,6 +47,7 @@ export class DefaultWait {
   /** @param stop ends the wait of the call with this error */
   constructor(
     private readonly context: LockCallContext,
+    private readonly around: Surroundings,
     private readonly handler: Unit,
     private readonly keys: Keys,
     private readonly given: LockSettings,
@@ -74,11 +78,13 @@ export class DefaultWait {
 
   #lookLater(): void {
     if (this.#hasEnded) return;
-    const look = (): void => void this.#caller.runInAsyncScope(() => this.#look());
-    this.#cancelTimer = this.context.runtime.timers.start(look, Math.ceil(this.given.ttlMs / LOOKS_PER_TTL));
+    this.#cancelTimer = this.context.runtime.timers.start(
+      () => this.#look(),
+      Math.ceil(this.given.ttlMs / LOOKS_PER_TTL),
+    );
   }
 
-  async #look(): Promise<void> {
+  #look(): void {
     const failure = this.#lastFailure;
     this.#count(failure);
     this.#lookLater();
@@ -88,7 +94,7 @@ export class DefaultWait {
     // The log has its own lines for an outage.
     if (failure?.kind !== 'unavailable') this.#endWarning ??= this.#warn(toError(0));
     // The `wait` of the module is meant to make calls wait longer, so it never shortens this one.
-    if (waitedMs < this.given.waitMs || !(await this.#isOverLimit()) || this.#hasEnded) return;
+    if (waitedMs < this.given.waitMs || !this.#isOverLimit()) return;
     const error = toError(waitedMs);
     // The usual advice for a key of this process names the likely mistakes.
     const isForeign = error instanceof LockBusyError && !error.heldByThisProcess;
@@ -121,15 +127,15 @@ export class DefaultWait {
     return String(semaphores.grantsOf(this.keys));
   }
 
-  async #isOverLimit(): Promise<boolean> {
+  #isOverLimit(): boolean {
     const [holderTtls, outageTtls] = [this.#looksAtHolder / LOOKS_PER_TTL, this.#looksAtOutage / LOOKS_PER_TTL];
     if (holderTtls >= TTLS_OF_A_HOLDER && this.#canBlockOtherWork()) return true;
     if (holderTtls < TTLS_OF_A_HOLDER_IN_TRANSACTION && outageTtls < TTLS_OF_AN_OUTAGE_IN_TRANSACTION) return false;
-    return (await findAwaitingKeepers(this.context.keepers, currentUnits(), this.given)).length > 0;
+    return this.around.ties.some(({ keeper, canAwait }) => canAwait && keeper.isOpen);
   }
 
   #canBlockOtherWork(): boolean {
-    const units = awaitingUnits(currentUnits());
+    const units = this.around.awaiting;
     // A leader keeps its key anyway, so nobody waits for the end of its work.
     if (findScope(({ handle, lock }) => !lock.isElection && !isReleased(handle) && !handle.loss, units)) return true;
     const blocksWorker = (unit: Unit): boolean =>

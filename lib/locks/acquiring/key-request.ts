@@ -2,19 +2,20 @@ import { Backoff } from '../../common/backoff.js';
 import { msUntil } from '../../common/deadline.js';
 import { LockShutdownError } from '../../common/errors.js';
 import { pause } from '../../common/promises.js';
-import type { NestedWait } from '../deadlocks/nested-wait.js';
+import { NestedWait } from '../deadlocks/nested-wait.js';
 import type { HeldLock } from '../holding/held-lock.js';
 import type { TransferredLock } from '../holding/lock-transfer.js';
 import type { Completion } from '../holding/marked-release.js';
-import type { Borrowing } from '../keeping/borrowing.js';
+import type { Keeping } from '../keeping/keeping.js';
 import { encodedFirst } from '../key-spellings.js';
 import type { LockCallContext } from '../lock-call-context.js';
 import type { LockSettings } from '../lock.options.js';
 import { OnceCall } from '../once-call.js';
 import type { TaskGroup } from '../shutdown/task-group.js';
+import type { Surroundings } from '../units/surroundings.js';
 import type { Unit } from '../units/unit.js';
 import { isFailedAttempt, repeatAfterSplitVote, type FailedAttempt, type Keys } from './acquirer.js';
-import { DefaultWait, waitsByDefault } from './default-wait.js';
+import { afterEndOfHandler, DefaultWait, waitsByDefault } from './default-wait.js';
 import { KeyCollector } from './key-collector.js';
 import { MARKS_FOUND, type MarkQuery } from './mark-query.js';
 import { checkSlotKey } from './semaphore.js';
@@ -22,10 +23,13 @@ import type { Wait } from './waiters.js';
 
 /** What a request needs from its call. */
 export interface RequestingCall {
+  readonly keys: Keys;
+  readonly around: Surroundings;
+  readonly keeping: Keeping;
+  /** Undefined until the call has joined the shutdown. */
   readonly group: TaskGroup | undefined;
-  readonly borrowing: Borrowing | undefined;
-  /** Undefined if no work around the call can have a key. */
-  toNestedWait(keys: Keys, settings: LockSettings): NestedWait | undefined;
+  /** Whether code under another lock has started it. */
+  readonly isNested: boolean;
 }
 
 /** For a store that grants locks which the call can't use, or then can't tell whether their work is done. */
@@ -35,6 +39,7 @@ const UNUSED_GRANT_BACKOFF = new Backoff(50, 250);
 export class KeyRequest {
   /** They have the default wait, if the call gets one. */
   readonly settings: LockSettings;
+  readonly #keys: Keys;
   readonly #defaultWait: DefaultWait | undefined;
   #once: OnceCall | undefined = undefined;
   #stopWaiting: ((reason: unknown) => void) | undefined = undefined;
@@ -49,14 +54,16 @@ export class KeyRequest {
   constructor(
     private readonly context: LockCallContext,
     private readonly call: RequestingCall,
-    private readonly keys: Keys,
     settings: LockSettings,
     handler: Unit | undefined,
     private readonly transferred: TransferredLock | undefined,
   ) {
-    if (handler && waitsByDefault(settings, handler))
-      this.#defaultWait = new DefaultWait(context, handler, keys, settings, (error) => this.#stopWaiting?.(error));
-    this.settings = this.#defaultWait?.settings ?? settings;
+    this.#keys = call.keys;
+    this.settings = settings;
+    if (!handler || !waitsByDefault(settings, handler)) return;
+    const stop = (error: unknown): void => this.#stopWaiting?.(error);
+    if (handler.isOpen) this.#defaultWait = new DefaultWait(context, call.around, handler, call.keys, settings, stop);
+    this.settings = this.#defaultWait?.settings ?? afterEndOfHandler(settings);
   }
 
   /** Whether a shutdown has refused the call. */
@@ -75,8 +82,8 @@ export class KeyRequest {
       this.#unusedGrants === 0 ? this.settings : { ...this.settings, waitMs: msUntil(clock, waitEndsAt) };
     if (settings.once === undefined) return this.#acquireKeys(settings);
     const endsAt = clock.monotonic() + settings.waitMs;
-    this.#once = new OnceCall(this.context, encodedFirst(this.keys, settings), settings, {
-      borrowing: this.call.borrowing,
+    this.#once = new OnceCall(this.context, encodedFirst(this.#keys, settings), settings, {
+      borrowing: this.call.keeping.borrowing,
       isTransferred: this.transferred !== undefined,
       acquire: (request) => this.#acquireKeys(request),
       waitMs: () => msUntil(clock, endsAt),
@@ -102,7 +109,7 @@ export class KeyRequest {
   /** For a shutdown. */
   refuse(): void {
     this.#isRefused = true;
-    this.#stopWaiting?.(new LockShutdownError(this.keys[0]));
+    this.#stopWaiting?.(new LockShutdownError(this.#keys[0]));
   }
 
   /** Must be called when the call has its lock, or has failed. */
@@ -112,7 +119,7 @@ export class KeyRequest {
 
   throwIfStopped(): void {
     this.settings.signal?.throwIfAborted();
-    if (this.#isRefused) throw new LockShutdownError(this.keys[0]);
+    if (this.#isRefused) throw new LockShutdownError(this.#keys[0]);
     this.#defaultWait?.throwIfTimedOut();
   }
 
@@ -132,10 +139,11 @@ export class KeyRequest {
   }
 
   #acquireKeys(settings: LockSettings): Promise<HeldLock> {
-    const { borrowing, group } = this.call;
-    if (!borrowing) return this.askStore(this.keys, settings);
+    const { keeping, group } = this.call;
+    const { borrowing } = keeping;
+    if (!borrowing) return this.askStore(this.#keys, settings);
     this.throwIfStopped();
-    return borrowing.acquire(this.keys, settings, {
+    return borrowing.acquire(this.#keys, settings, {
       group,
       acquire: (keys, request) => this.askStore(keys, request),
       wait: (lock, stop) => this.#wait({ lock, stop }),
@@ -145,7 +153,9 @@ export class KeyRequest {
 
   #waitForKeys(keys: Keys, settings: LockSettings): Promise<HeldLock> {
     const { acquirer, deadlocks, runtime, waiters } = this.context;
-    const nested = this.call.toNestedWait(keys, settings);
+    const { around, isNested } = this.call;
+    const mayBlockKeys = isNested || around.ties.length > 0 || around.awaiting.some((unit) => unit.findLender?.({}));
+    const nested = mayBlockKeys ? new NestedWait(this.context, keys, settings, around) : undefined;
     const onWait = (): void => {
       this.#reportWait();
       if (nested) deadlocks.add(nested);
@@ -160,7 +170,7 @@ export class KeyRequest {
     if (this.settings.slots !== undefined) this.settings.onMustWait?.();
     if (this.#hasReportedWait) return;
     this.#hasReportedWait = true;
-    this.context.reporter.waiting({ keys: this.keys, label: this.settings.label });
+    this.context.reporter.waiting({ keys: this.#keys, label: this.settings.label });
   }
 
   async #wait({ lock, stop }: Wait, collector?: KeyCollector): Promise<HeldLock> {

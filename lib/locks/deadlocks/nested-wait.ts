@@ -3,13 +3,13 @@ import type { Runtime } from '../../common/runtime.js';
 import type { HeldLock } from '../holding/held-lock.js';
 import { isReleased } from '../holding/reentrancy.js';
 import type { LockSettings } from '../lock.options.js';
-import { findAwaitingScopes } from '../units/async-stack.js';
-import { findAwaitingKeepers } from '../units/awaiting.js';
-import { Keeper } from '../keeping/keeper.js';
 import type { Keepers } from '../keeping/keepers.js';
 import type { KeptKeys } from '../keeping/kept-keys.js';
+import { findAwaitingRunners } from '../units/async-stack.js';
 import { scopesOf, type LockScope } from '../units/lock-scope.js';
-import { awaitingUnits, findHandler, type Units } from '../units/unit.js';
+import type { Surroundings } from '../units/surroundings.js';
+import type { Tie } from '../units/tie.js';
+import { findHandler } from '../units/unit.js';
 
 /** The work that waits for a call. */
 export interface AwaitingWork {
@@ -34,16 +34,12 @@ export class NestedWait {
   #proof: PromiseWithResolvers<AwaitingWork> | undefined;
   #stop: ((reason: unknown) => void) | undefined;
 
-  /**
-   * @param keys those that it asks the store for
-   * @param around the keepers that will get its keys
-   */
+  /** @param keys those that it asks the store for */
   constructor(
     private readonly context: NestedWaitContext,
     readonly keys: readonly string[],
     readonly settings: LockSettings,
-    private readonly units: Units,
-    private readonly around: readonly KeptKeys[],
+    private readonly around: Surroundings,
   ) {
     this.#endsAt = context.runtime.clock.monotonic() + settings.waitMs;
   }
@@ -59,14 +55,15 @@ export class NestedWait {
 
   /** See `GraphWait`. */
   get cost(): number {
-    const handler = findHandler(this.units);
+    const handler = findHandler(this.around.units);
     if (!handler?.waitsByDefault) return 0;
     return handler.occupiesWorker ? 1 : 2;
   }
 
   /** The work around the call, which need not wait for it. This costs no stack trace. */
   get surroundingWork(): AwaitingWork {
-    return { locks: this.#locksOf(scopesOf(this.units)), keepers: [...this.around, ...this.#lentBy(this.units)] };
+    const { awaiting, ties } = this.around;
+    return { locks: this.#locksOf(scopesOf(awaiting)), keepers: this.#keysOf(ties.filter(({ canAwait }) => canAwait)) };
   }
 
   /**
@@ -105,13 +102,12 @@ export class NestedWait {
   }
 
   async #findAwaitingWork(): Promise<AwaitingWork> {
-    const { keepers } = this.context;
-    const locks = this.#locksOf(await findAwaitingScopes());
-    const awaiting = await findAwaitingKeepers(keepers, this.units, this.settings);
-    const kept = awaiting.flatMap((keeper) =>
-      keeper instanceof Keeper && keeper.isOpen ? keepers.keptBy(keeper) : [],
-    );
-    return { locks, keepers: [...kept, ...this.#lentBy(awaitingUnits(this.units))] };
+    const { awaiting, ties } = this.around;
+    const isInTrace = await findAwaitingRunners();
+    return {
+      locks: this.#locksOf(scopesOf(awaiting).filter(({ runner }) => runner && isInTrace(runner))),
+      keepers: this.#keysOf(ties.filter((tie) => tie.awaits(isInTrace))),
+    };
   }
 
   #locksOf(scopes: readonly LockScope[]): HeldLock[] {
@@ -119,9 +115,11 @@ export class NestedWait {
     return own.map(({ lock }) => lock).filter(blocksItsKeys);
   }
 
-  #lentBy(units: Units): KeptKeys[] {
-    const lenders = units.flatMap((unit) => unit.findLender?.({}) ?? []);
-    return lenders.filter(({ isOpen }) => isOpen).map((lender) => this.context.keepers.keptBy(lender));
+  /** Also returns the keys of the units that only lend them. */
+  #keysOf(ties: readonly Tie[]): KeptKeys[] {
+    const lenders = this.around.awaiting.flatMap((unit) => unit.findLender?.({}) ?? []);
+    const keepers = [...ties.map(({ keeper }) => keeper), ...lenders];
+    return keepers.filter(({ isOpen }) => isOpen).map((keeper) => this.context.keepers.keptBy(keeper));
   }
 }
 

@@ -32,10 +32,9 @@ export class WaitGraph<Wait extends GraphWait> {
     const followedKeys = new Set<string>();
     // The loop also visits the calls that it adds.
     for (const wait of previous.keys()) {
-      // A call for a key of its own caller has `LockReentryError`.
-      if (wait !== victim && wait.wants.some((key) => victim.blocks.includes(key))) return pathTo(wait, previous);
+      if (wait.wants.some((key) => victim.blocks.includes(key))) return pathTo(wait, previous);
       for (const key of wait.wants) {
-        if (followedKeys.has(key) || victim.blocks.includes(key)) continue;
+        if (followedKeys.has(key)) continue;
         followedKeys.add(key);
         for (const next of this.#byBlockedKey.get(key) ?? [])
           if (!previous.has(next) && failsBefore(victim, next)) previous.set(next, wait);

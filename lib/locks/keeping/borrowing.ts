@@ -5,13 +5,11 @@ import type { Keys } from '../acquiring/acquirer.js';
 import type { HeldLock } from '../holding/held-lock.js';
 import type { LockSettings } from '../lock.options.js';
 import type { TaskGroup } from '../shutdown/task-group.js';
-import { findAwaitingKeepers } from '../units/awaiting.js';
-import type { Keeper, Snapshot } from './keeper.js';
+import type { Tie } from '../units/tie.js';
+import { currentUnits } from '../units/unit.js';
 import type { Keepers } from './keepers.js';
 import type { KeptKeys } from './kept-keys.js';
 import { Loan } from './loan.js';
-import { SnapshotCheck } from './snapshot-check.js';
-import { currentUnits } from '../units/unit.js';
 
 /** What the call for the lock does itself. */
 export interface KeySource {
@@ -26,10 +24,17 @@ export interface KeySource {
 
 const NOW_KEPT = new Error('A keeper around this call has got one of its keys.');
 
+/** The keys of a keeper that lends to the call. A unit that only lends has no tie. */
+interface Lender {
+  readonly kept: KeptKeys;
+  readonly tie?: Tie;
+}
+
 /** Gets the lock of a call whose keepers can have its keys already. */
 export class Borrowing {
-  #around: readonly KeptKeys[];
+  #lenders: readonly Lender[];
   #reserved: Loan | undefined;
+  #lastLoan: Loan | undefined;
 
   /** @param lent the keys of a unit that only lends them */
   constructor(
@@ -38,14 +43,25 @@ export class Borrowing {
     keys: Keys,
     settings: LockSettings,
   ) {
-    this.#around = lent ? [lent] : [];
+    this.#lenders = lent ? [{ kept: lent }] : [];
     // That unit can end before a call that it doesn't await has taken its next step.
     if (lent && keys.every((key) => lent.lockOf(key)) && !isTooWeak(lent, keys, settings))
       this.#reserved = this.#lend(keys);
   }
 
-  addKeepers(around: readonly KeptKeys[]): void {
-    this.#around = [...this.#around, ...around];
+  /** The loan from which the call has got its last lock, if that lock is borrowed. */
+  get lastLoan(): Loan | undefined {
+    return this.#lastLoan;
+  }
+
+  addTies(ties: readonly Tie[]): void {
+    const lending = ties.filter(({ keeper, lends }) => keeper.isOpen && lends !== 'none');
+    this.#lenders = [...this.#lenders, ...lending.map((tie) => ({ kept: this.keepers.keptBy(tie.keeper), tie }))];
+  }
+
+  /** Returns the keys from which the call would borrow this one now. */
+  findLender(key: string): KeptKeys | undefined {
+    return this.#lenders.find((lender) => lender.kept.lockOf(key) && mayBorrow(lender, key))?.kept;
   }
 
   /** For a call that has not got its lock. */
@@ -67,47 +83,28 @@ export class Borrowing {
       const isWhole = others.length + 1 === keys.length;
       // Later calls can borrow a further key too, so it is as strong as the kept ones. The borrowed lock has the marker.
       const mode = keys.some((key) => this.#lockOf(key)?.mode === 'shared') ? request.mode : 'exclusive';
-      const further: LockSettings = { ...request, mode, once: undefined };
+      const further: LockSettings = { ...request, mode, once: undefined, markQuery: undefined };
       const lock = await this.#acquireUnlessKept([first, ...others], isWhole ? request : further, source);
       if (lock && isWhole) return lock;
-      if (lock) await this.#keepFurther(lock, source.group);
+      if (lock) await this.#keepFurther(lock, keys, source.group);
       request = { ...settings, waitMs: msUntil(clock, waitEndsAt) };
     }
   }
 
-  /** For a call with a callback, in its async context. Undefined if its work may read from any snapshot. */
-  async createSnapshotCheck(keys: Keys, settings: LockSettings): Promise<SnapshotCheck | undefined> {
-    if (settings.allowOldSnapshot || settings.mode === 'shared') return undefined;
-    // A listener of `emit` only has the async context of its sender's transaction.
-    const awaiting = await findAwaitingKeepers(this.keepers, currentUnits(), settings);
-    const snapshots = new Map<Keeper, Snapshot>();
-    for (const kept of this.#around) {
-      const { keeper } = kept;
-      // A key that another unit lends was held before this keeper began.
-      const isOlderThanLock = keys.some((key) => (this.#keeperOf(key) ?? kept) === kept);
-      if (keeper.findSnapshot && isOlderThanLock && awaiting.includes(keeper))
-        snapshots.set(keeper, await keeper.findSnapshot());
-    }
-    return new SnapshotCheck(keys[0], snapshots);
-  }
-
   /** @throws LockDoneError if an earlier call has done the work, whose marker waits for its keeper */
   refuseDone(keys: Keys, settings: LockSettings): void {
-    if (this.#around.some((kept) => kept.hasDone(keys, settings))) throw new LockDoneError(keys[0], settings.once!);
-  }
-
-  #keeperOf(key: string): KeptKeys | undefined {
-    return this.#around.find((kept) => kept.lockOf(key));
+    const hasDone = (lender: Lender): boolean => mayBorrow(lender, keys[0]) && lender.kept.hasDone(keys, settings);
+    if (this.#lenders.some(hasDone)) throw new LockDoneError(keys[0], settings.once!);
   }
 
   #lockOf(key: string): HeldLock | undefined {
-    return this.#keeperOf(key)?.lockOf(key);
+    return this.findLender(key)?.lockOf(key);
   }
 
   /** Resolves with undefined if a keeper has got one of the keys meanwhile. */
   async #acquireUnlessKept(keys: Keys, settings: LockSettings, source: KeySource): Promise<HeldLock | undefined> {
     const isKept = (): boolean => keys.some((key) => this.#lockOf(key));
-    const stops = this.#around.map((kept) => kept.onLent(keys, () => isKept() && source.stop(NOW_KEPT)));
+    const stops = this.#lenders.map(({ kept }) => kept.onLent(keys, () => isKept() && source.stop(NOW_KEPT)));
     try {
       return await source.acquire(keys, settings);
     } catch (error) {
@@ -118,7 +115,7 @@ export class Borrowing {
     }
   }
 
-  async #keepFurther(lock: HeldLock, outer: TaskGroup | undefined): Promise<void> {
+  async #keepFurther(lock: HeldLock, keys: Keys, outer: TaskGroup | undefined): Promise<void> {
     const { context } = this.keepers;
     // The lock outlasts this call, so a shutdown needs a task of its own to end it.
     const task = { lock, indexInSet: 0 };
@@ -126,7 +123,8 @@ export class Borrowing {
     lock.deliverTo({ lockSettled: () => group.remove(task), lockStopped: () => undefined });
     lock.enterScope();
     context.reporter.granted(lock, 0);
-    for (const kept of this.#around) kept.keep(lock, group);
+    const lenders = new Set(keys.map((key) => this.findLender(key)));
+    for (const { kept, tie } of this.#lenders) if (lenders.has(kept) || tie?.isCertain) kept.keep(lock, group);
     const { loss } = lock;
     await lock.release();
     if (loss) throw loss;
@@ -134,12 +132,13 @@ export class Borrowing {
 
   #lend(keys: Keys): Loan {
     const lenders = keys.map((key) => this.#lockOf(key)!);
-    const kept = this.#keeperOf(keys[0])!;
+    const kept = this.findLender(keys[0])!;
     // A unit that only lends belongs to the call that has set the `minHold`.
     return new Loan(kept, keys, lenders, kept !== this.lent, this.keepers.context);
   }
 
   async #borrow(loan: Loan, settings: LockSettings, source: KeySource, waitEndsAt: number): Promise<HeldLock> {
+    this.#lastLoan = loan;
     const stopped = new AbortController();
     const signal = settings.signal ? AbortSignal.any([settings.signal, stopped.signal]) : stopped.signal;
     try {
@@ -150,6 +149,10 @@ export class Borrowing {
       throw error instanceof LockReentryError ? new LockBusyError(loan.keys[0], undefined, waitedMs) : error;
     }
   }
+}
+
+function mayBorrow({ kept, tie }: Lender, key: string): boolean {
+  return tie?.lends !== 'unreserved' || !kept.isReserved(key);
 }
 
 /** A lock with parallel holders is only enough for a call that allows the same ones. Any other would wait for its own unit. */

@@ -5,15 +5,49 @@ export interface KeptWork {
   readonly isUndone: boolean;
 }
 
-/** `unused` and `written` are proven. A read is `unknown`, because it can call a function that writes. */
+/**
+ * What one statement does in a keeper.
+ * - `read`: it returns data from the snapshot, if the keeper has one.
+ * - `write`: it can change data.
+ * - `blind write`: it does that without looking at the snapshot.
+ * - `other`: it does neither, as far as its text shows. It can still call a function that writes.
+ * - `none`: it is known not to touch the data.
+ */
+export type Access = 'read' | 'write' | 'blind write' | 'other' | 'none';
+
+/** What any code has done with a keeper. `unused` and `written` are proven. */
 export type Use = 'unused' | 'written' | 'unknown';
 
 /** Says whether a keeper reads the data as they were before a lock that is taken inside of it. */
 export interface Snapshot {
   /** Can become true later, if the database answers late. */
   readonly hasSnapshot: boolean;
-  /** Whether the keeper tells the running work of each use. */
-  readonly showsUse: boolean;
+  /** True if it is known to have sent no statement yet. So its snapshot will be younger than each present lock. */
+  readonly isUnused: boolean;
+  /** Resolves when `hasSnapshot` is known, or the database takes too long. Never rejects. */
+  findLevel(): Promise<void>;
+}
+
+/** Locked work, as the keepers around it see it. */
+export interface KeeperUser {
+  /**
+   * Called before each statement that has the async context of the work.
+   * @throws LockOptionsError if the statement must not be sent
+   */
+  used(keeper: Keeper, access: Access): void;
+  /** Called when the work guards its writes in this keeper with its fencing token. */
+  claimed(keeper: Keeper): void;
+  /** Set while it has a key from a keeper that has only started it. */
+  readonly loanOfSender: SenderLoan | undefined;
+}
+
+/** A key that a listener has borrowed from the open transaction of its sender. */
+export interface SenderLoan {
+  readonly key: string;
+  /** Lets other calls borrow the key, and resolves when that transaction has ended. */
+  pause(): Promise<void>;
+  /** Resolves when the listener has the key for itself again. */
+  resume(): Promise<void>;
 }
 
 /** A keeper of another package, such as a transaction. Watching it has a cost, so only a call for a lock does that. */
@@ -46,6 +80,16 @@ export class Keeper {
     return this.#state === 'succeeded';
   }
 
+  /** Whether it reports each statement to the `KeeperUser`s of the running code. */
+  get showsUse(): boolean {
+    return false;
+  }
+
+  /** Undefined for a keeper that never reads from a snapshot. */
+  get snapshot(): Snapshot | undefined {
+    return undefined;
+  }
+
   /** How many pieces of work wait for its success to save their markers. */
   get workCount(): number {
     return this.#work.length;
@@ -62,13 +106,15 @@ export class Keeper {
     else listener();
   }
 
-  /** Returns a function that tells later what the work of this scope, which begins now, has done with the keeper. */
-  watchUse(_work: object): () => Use {
+  /** Returns a function that tells later what any code has done with the keeper from now on. */
+  watchUse(): () => Use {
     return () => 'unknown';
   }
 
-  /** Only for a keeper that can read from a snapshot. Never rejects. */
-  findSnapshot?(): Promise<Snapshot>;
+  /** Returns a function that tells later whether it has got a change that no statement shows yet. That can be slow. */
+  watchChanges(): () => boolean {
+    return () => false;
+  }
 
   workEnded(): KeptWork {
     const work = { isUndone: this.#state === 'failed' };

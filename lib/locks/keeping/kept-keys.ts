@@ -1,51 +1,31 @@
 import { semaphoreOf } from '../../common/lock-key.js';
 import type { Runtime } from '../../common/runtime.js';
-import type { HeldLock, HeldLockContext, HolderRelease } from '../holding/held-lock.js';
+import type { HeldLock, HolderRelease } from '../holding/held-lock.js';
 import type { Completion } from '../holding/marked-release.js';
 import type { LockEventReporter } from '../lock-events.js';
-import type { LockWarnings } from '../lock-warnings.js';
 import type { LockSettings } from '../lock.options.js';
 import type { Shutdown } from '../shutdown/shutdown.js';
 import type { TaskGroup } from '../shutdown/task-group.js';
-import type { Keeper, KeptWork } from './keeper.js';
+import type { Keeper } from './keeper.js';
+import { saveUnderNewLock, type MarkerContext, type PendingMarker } from './pending-marker.js';
 import { ReentryTurns } from '../holding/reentry-turns.js';
 
-/** The completion marker of work that has ended. The last of its keepers saves it, unless one of them has undone the work. */
-export class PendingMarker {
-  readonly #work: readonly KeptWork[];
-
-  /**
-   * @param lock the lock of the work, whose keys are kept
-   * @param completion set if the release of that lock can save the marker
-   */
-  constructor(
-    readonly lock: HeldLock,
-    readonly settings: LockSettings,
-    readonly completion: Completion | undefined,
-    private readonly keepers: readonly Keeper[],
-  ) {
-    this.#work = keepers.map((keeper) => keeper.workEnded());
-  }
-
-  get isUndone(): boolean {
-    return this.#work.some(({ isUndone }) => isUndone);
-  }
-
-  get isDue(): boolean {
-    return !this.isUndone && !this.keepers.some(({ isOpen }) => isOpen);
-  }
-}
-
-export interface KeepingContext {
+export interface KeepingContext extends MarkerContext {
   readonly runtime: Runtime;
-  readonly holding: HeldLockContext;
   readonly shutdown: Shutdown;
   readonly reporter: LockEventReporter;
-  readonly warnings: LockWarnings;
   /** The locks that have lasted beyond their work. */
   readonly keptLocks: WeakSet<HeldLock>;
   /** The keys whose keeper has ended, until they are free. */
   readonly releasing: Map<string, Promise<unknown>>;
+}
+
+interface KeptKey {
+  readonly lock: HeldLock;
+  /** Whether it is lent only to calls that have the keeper itself. */
+  isReserved: boolean;
+  /** How many borrowers have had their turn. */
+  turnCount: number;
 }
 
 /** A call that asks the store for keys which it would rather borrow. */
@@ -60,7 +40,8 @@ export class KeptKeys {
   /** For the calls that borrow these keys. */
   readonly turns: ReentryTurns;
   /** By the key that a call asks for, which for a slot is that of its semaphore. */
-  readonly #locks = new Map<string, HeldLock>();
+  readonly #keys = new Map<string, KeptKey>();
+  readonly #olderThanSnapshot = new WeakSet<HeldLock>();
   readonly #releases = new Map<HeldLock, HolderRelease>();
   readonly #markers: PendingMarker[] = [];
   /** By each name of their work, with the first key and with all keys, because an import can have thousands. */
@@ -84,32 +65,62 @@ export class KeptKeys {
 
   /** The lock that it has had for the longest time. */
   get firstLock(): HeldLock | undefined {
-    return this.#locks.values().next().value;
+    return this.#keys.values().next().value?.lock;
   }
 
   lockOf(key: string): HeldLock | undefined {
-    const lock = this.#locks.get(key);
+    const lock = this.#keys.get(key)?.lock;
     return this.keeper.isOpen && lock && !lock.loss && !lock.isReleased ? lock : undefined;
   }
 
+  isReserved(key: string): boolean {
+    return this.#keys.get(key)?.isReserved === true;
+  }
+
+  /** From now on, these keys are lent only to calls that have the keeper itself. */
+  reserve(keys: readonly string[]): void {
+    for (const kept of this.#find(keys)) kept.isReserved = true;
+  }
+
+  isOlderThanSnapshot(lock: HeldLock): boolean {
+    return this.#olderThanSnapshot.has(lock);
+  }
+
+  /** For a lock that was held before the first statement of the keeper, whether it keeps that lock or not. */
+  noteBeforeSnapshot(lock: HeldLock): void {
+    this.#olderThanSnapshot.add(lock);
+  }
+
+  /** Rises each time a borrower of one of these keys gets its turn. */
+  countTurns(keys: readonly string[]): number {
+    return this.#find(keys).reduce((sum, { turnCount }) => sum + turnCount, 0);
+  }
+
+  turnTaken(keys: readonly string[]): void {
+    for (const kept of this.#find(keys)) kept.turnCount++;
+  }
+
   /** Lets calls borrow the keys of a lock, without delaying its release. */
-  lend(lock: HeldLock, group: TaskGroup): void {
+  lend(lock: HeldLock, group: TaskGroup, reservedKeys: readonly string[] = []): void {
     this.#group = group;
     const keys = lock.slots === undefined ? lock.keys : lock.keys.map(semaphoreOf);
-    for (const key of keys) this.#locks.set(key, lock);
+    for (const key of keys)
+      if (this.#keys.get(key)?.lock !== lock) this.#keys.set(key, { lock, isReserved: false, turnCount: 0 });
+    this.reserve(reservedKeys);
     const waiters = new Set(keys.flatMap((key) => [...(this.#waitersByKey.get(key) ?? [])]));
     // The calls take their turns in the order of these notifications.
     for (const { notify } of [...waiters].sort((one, other) => one.id - other.id)) notify();
   }
 
   /** The lock lasts until the end of the keeper, unless `maxHold`, a shutdown or a fault ends it before. */
-  keep(lock: HeldLock, group: TaskGroup): void {
-    if (!this.keeper.isOpen || this.#releases.has(lock) || lock.hasEnded) return;
+  keep(lock: HeldLock, group: TaskGroup, reservedKeys: readonly string[] = []): void {
+    if (!this.keeper.isOpen || lock.hasEnded) return;
+    if (this.#releases.has(lock)) return this.reserve(reservedKeys);
     this.context.keptLocks.add(lock);
     this.#releases.set(lock, lock.addHolder());
     // A shutdown waits for the release, also of a lost lock.
     if (!this.keeper.awaitsRelease) lock.watchLoss(() => void Promise.resolve().then(() => this.#release(lock)));
-    this.lend(lock, group);
+    this.lend(lock, group, reservedKeys);
   }
 
   /** Calls `listener` when one of these keys can be borrowed. Returns a function that removes it. */
@@ -138,9 +149,13 @@ export class KeptKeys {
     return names.some((name) => this.#markersByName.get(name)?.some(({ isUndone }) => !isUndone));
   }
 
+  #find(keys: readonly string[]): KeptKey[] {
+    return keys.flatMap((key) => this.#keys.get(key) ?? []);
+  }
+
   async #end(): Promise<void> {
     const { releasing } = this.context;
-    const keys = this.keeper.awaitsRelease ? [] : [...this.#locks.keys()];
+    const keys = this.keeper.awaitsRelease ? [] : [...this.#keys.keys()];
     const { promise: repeated, resolve: onRepeat } = Promise.withResolvers<void>();
     const saved = this.#saveAndRelease(onRepeat);
     // The caller of a commit doesn't wait for an outage. Its markers follow in the background, under their keys.
@@ -153,21 +168,28 @@ export class KeptKeys {
   async #saveAndRelease(onRepeat: () => void): Promise<void> {
     const markers = this.#markers.filter(({ isDue }) => isDue);
     const only = markers.length === 1 ? markers[0] : undefined;
-    if (only?.completion && only.lock.endsWithNextRelease)
+    if (only?.completion && only.lock.endsWithNextRelease) {
       await this.#release(only.lock, { ...only.completion, onRepeat });
-    else await Promise.all(markers.map((marker) => this.#save(marker, onRepeat)));
+    } else {
+      const byKey = Map.groupBy(markers, ({ lock }) => lock.key);
+      await Promise.all(Array.from(byKey.values(), (ofOneKey) => this.#save(ofOneKey, onRepeat)));
+    }
     await Promise.all([...this.#releases.keys()].map((lock) => this.#release(lock)));
   }
 
-  async #save({ lock, settings }: PendingMarker, onRepeat: () => void): Promise<void> {
-    const { holding, warnings } = this.context;
-    const holder = this.#locks.get(lock.key) ?? lock;
-    try {
-      if (!(await holding.completedWork.add(holder, settings.once!, settings, lock.keys, onRepeat)))
-        holder.abort('taken');
-      if (holder.loss) throw holder.loss;
-    } catch (error) {
-      warnings.notMarked(lock, error);
+  /** @param markers those with the same first key */
+  async #save(markers: readonly PendingMarker[], onRepeat: () => void): Promise<void> {
+    const { context } = this;
+    const { lock } = markers[0]!;
+    const holder = this.#keys.get(lock.key)?.lock ?? lock;
+    const hasRunOut = holder.loss?.reason === 'max-hold' || holder.loss?.reason === 'expired';
+    // A keeper that awaits the release fails with that loss, so its work doesn't count.
+    if (hasRunOut && !this.keeper.awaitsRelease) {
+      const saved = this.#release(holder).then(() => saveUnderNewLock(context, markers, onRepeat));
+      context.shutdown.waitFor(saved);
+      await saved;
+    } else {
+      await Promise.all(markers.map((marker) => marker.save(context, holder, onRepeat)));
     }
   }
 

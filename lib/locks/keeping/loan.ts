@@ -21,7 +21,7 @@ export class Loan implements LockClient {
 
   /** @param lenders the kept lock of each key */
   constructor(
-    private readonly kept: KeptKeys,
+    readonly kept: KeptKeys,
     readonly keys: Keys,
     private readonly lenders: readonly HeldLock[],
     private readonly awaitsMinHold: boolean,
@@ -40,6 +40,7 @@ export class Loan implements LockClient {
     const { clock } = context.runtime;
     const maxWaitMs = settings.hasOwnWait ? msUntil(clock, waitEndsAt) : undefined;
     await kept.turns.take(this, keys, { ...settings, signal }, { maxWaitMs });
+    kept.turnTaken(keys);
     if (this.awaitsMinHold) await this.#awaitMinHold(waitEndsAt, signal);
     const fencingToken = parallelOption(settings) ? lenders[0]!.token : await this.#combineTokens();
     const owners = keys.map((key, index) => ownerOf(lenders[index]!, key));

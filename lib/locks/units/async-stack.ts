@@ -1,5 +1,6 @@
 import { nextTick } from '../../common/runtime.js';
 import { scopesOf, type LockScope } from './lock-scope.js';
+import type { Runner } from './runners.js';
 
 const MOST_FRAMES = 400;
 const COMBINATOR = 'combinator';
@@ -17,10 +18,10 @@ export async function isAwaitedBy(outer: LockScope, how?: Awaiting): Promise<boo
   return depth > 0 && awaitingCalls >= depth;
 }
 
-/** Resolves with the scopes around the calling code whose own `Runner` is in the trace. Other work can await a call too. */
-export async function findAwaitingScopes(): Promise<LockScope[]> {
+/** Resolves with a function that says whether a `Runner` awaits the calling code. */
+export async function findAwaitingRunners(): Promise<(runner: Runner) => boolean> {
   const frames = new Set(await readAwaitingFrames());
-  return scopesOf().filter(({ runner }) => runner && frames.has(`${runner.name} ()`));
+  return ({ name }) => frames.has(`${name} ()`);
 }
 
 /**

@@ -1,13 +1,8 @@
-import { currentUnits, enterUnit, runInUnit, type Unit, type Units } from './unit.js';
+import { currentUnits, enterUnit, type Unit, type Units } from './unit.js';
 
 /** Marks code that has a transaction or a lock from `acquire`, and is in no other unit. A listener that it awaits sees that. */
 class Owner implements Unit {
   readonly isOpen = false;
-}
-
-/** For a method that runs a callback in a new transaction. */
-export function runAsTransactionOwner<T>(begin: () => T): T {
-  return findOwner(currentUnits()) ? begin() : runInUnit(new Owner(), begin);
 }
 
 /** For code that acquires a lock, or passes a transaction to a locked method. It marks the rest of that async function. */

@@ -2,10 +2,9 @@ import type { HeldLock } from '../holding/held-lock.js';
 import { isReleased } from '../holding/reentrancy.js';
 import type { Lock } from '../lock.js';
 import type { TaskGroup } from '../shutdown/task-group.js';
-import type { Keeper } from '../keeping/keeper.js';
+import type { Keeper, KeeperUser } from '../keeping/keeper.js';
 import type { Runner } from './runners.js';
-import type { SnapshotCheck } from '../keeping/snapshot-check.js';
-import { currentUnits, type Unit, type Units } from './unit.js';
+import { awaitingUnits, currentUnits, type Unit, type Units } from './unit.js';
 
 /** Work under a lock, as the code that it calls or starts sees it. */
 export class LockScope {
@@ -18,6 +17,7 @@ export class LockScope {
    * @param handle what the work has received: `lock`, or another handle of it
    * @param manager the context of the lock manager, which also identifies it
    * @param runner awaits the work. Undefined for a leader.
+   * @param keeperUser undefined if no keeper is around the call
    */
   constructor(
     readonly handle: Lock,
@@ -25,7 +25,7 @@ export class LockScope {
     readonly manager: { readonly shutdown: { readonly hasStarted: boolean } },
     readonly group: TaskGroup,
     readonly runner: Runner | undefined,
-    readonly snapshotCheck?: SnapshotCheck,
+    readonly keeperUser: KeeperUser | undefined,
   ) {}
 
   /** True for a `@WithLock` method, and not for a callback of `withLock`. */
@@ -59,7 +59,7 @@ export class LockScope {
 
   claimed(keeper: Keeper): void {
     this.#claimedIn = keeper;
-    this.snapshotCheck?.claimed(keeper);
+    this.keeperUser?.claimed(keeper);
   }
 
   /** The work has committed a transaction of its own. */
@@ -94,6 +94,10 @@ export class LockUnit implements Unit {
     return this.#scope?.handle;
   }
 
+  get keeperUser(): KeeperUser | undefined {
+    return this.#scope?.keeperUser;
+  }
+
   /** Whether the work has ended with a lost lock. Code that it has started may still run. */
   get hasLostLock(): boolean {
     return this.#hasLostLock;
@@ -113,6 +117,11 @@ export function scopeOf(unit: Unit): LockScope | undefined {
 /** Returns the scopes whose work still runs, the innermost first. */
 export function scopesOf(units: Units = currentUnits()): LockScope[] {
   return units.map(scopeOf).filter((scope) => scope !== undefined);
+}
+
+/** Returns the scopes that the running code is a part of. The sender of an event is none of them for its listener. */
+export function awaitingScopes(): LockScope[] {
+  return scopesOf(awaitingUnits(currentUnits()));
 }
 
 /** Returns the innermost scope that `matches`. */
@@ -144,4 +153,9 @@ export function currentLock(): Lock | undefined {
     if (handle && (!isReleased(handle) || handle.loss)) return handle;
   }
   return undefined;
+}
+
+/** Returns the runners of the locked work and of the keepers in these units. */
+export function runnersOf(units: Units): Runner[] {
+  return units.flatMap((unit) => scopeOf(unit)?.runner ?? unit.runner ?? []);
 }

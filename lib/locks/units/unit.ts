@@ -2,7 +2,8 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import type { LockShutdownError } from '../../common/errors.js';
 import type { Lock } from '../lock.js';
 import type { LockSettings } from '../lock.options.js';
-import type { Keeper, ObservedKeeper } from '../keeping/keeper.js';
+import type { Keeper, KeeperUser, ObservedKeeper } from '../keeping/keeper.js';
+import type { Runner } from './runners.js';
 
 /**
  * Work around a call for a lock: a request, a message, a queue job, a listener, a scheduled run, a transaction, or the
@@ -22,14 +23,20 @@ export interface Unit {
   /** How many locks it has from `acquire`, or in a transaction. No unit of their own shows them, so `countHandle` sets it. */
   handleCount?: number;
   /** Keeps the keys of the calls inside of it until its end, and lends them to later calls. */
-  readonly keeper?: ObservedKeeper;
+  readonly keeper?: ObservedKeeper | undefined;
+  /** Whether that applies only to calls that write in the keeper. */
+  readonly keepsOnlyWrites?: boolean | undefined;
+  /** Learns what its code does with the keepers around it. */
+  readonly keeperUser?: KeeperUser | undefined;
   /** Returns a keeper that lends its keys to this call, but doesn't keep those of the calls inside of the unit. */
   findLender?(call: Partial<Pick<LockSettings, 'reentrant'>>): Keeper | undefined;
-  /** Returns the keepers that it has got in its arguments. They keep no keys, because its calls need not use them. */
+  /** Returns the keepers that it has got in its arguments. Its calls can reach them, but need not use them. */
   findPassedKeepers?(): readonly ObservedKeeper[];
 
   // Who waits for it.
 
+  /** Awaits the callback of its `keeper`. */
+  readonly runner?: Runner | undefined;
   /** Whether the code that has started it doesn't wait for it. */
   readonly isDetached?: boolean;
   /** Runs `work` in the async context of that code. Only while it is open. */
@@ -91,10 +98,17 @@ export function findUnit<T extends Unit>(type: abstract new (...args: never[]) =
   return currentUnits().find((unit) => unit instanceof type) as T | undefined;
 }
 
-/** Returns the innermost unit that says what becomes of a refusal, such as a listener, unless it has ended. */
+/**
+ * Returns the innermost unit that says what becomes of a refusal, such as a listener. It can have ended, because a
+ * limiter starts the task of one event in the async context of an earlier one. But a request or a scheduled run that has
+ * begun in such a context keeps its own rule.
+ */
 export function findHandler(units: Units = currentUnits()): Unit | undefined {
-  const handler = units.find((unit) => unit.waitsByDefault !== undefined);
-  return handler?.isOpen ? handler : undefined;
+  const index = units.findIndex((unit) => unit.waitsByDefault !== undefined);
+  if (index === -1) return undefined;
+  const handler = units[index]!;
+  if (handler.isOpen) return handler;
+  return units.slice(0, index).some((unit) => unit.awaitedBy !== undefined) ? undefined : handler;
 }
 
 /** Everything that `work` calls or starts is inside of `unit`. */
@@ -119,7 +133,7 @@ function withInnermost(unit: Unit): Units {
   if (around.length === 0) return [unit];
   const isNeeded = (outer: Unit): boolean =>
     outer.constructor !== unit.constructor ||
-    (outer.isOpen && ((outer.handle ?? outer.keeper) !== undefined || hasHandle(outer))) ||
+    (outer.isOpen && ((outer.handle ?? outer.keeper ?? outer.keeperUser) !== undefined || hasHandle(outer))) ||
     (outer.isDetached === true && !unit.isDetached);
   return [unit, ...around.filter(isNeeded)];
 }

@@ -23,6 +23,8 @@ export class HandlerUnit implements Unit {
   callAbandoned: Unit['callAbandoned'];
   #args: readonly unknown[] | undefined;
   #parent: AsyncResource | undefined;
+  /** Each locked call asks for these, and an event can be large. */
+  #passedKeepers: readonly ObservedKeeper[] | undefined;
 
   constructor(args: readonly unknown[] = [], traits?: Traits) {
     this.#args = args;
@@ -47,7 +49,8 @@ export class HandlerUnit implements Unit {
   }
 
   end(): void {
-    this.#args = this.#parent = this.describe = this.callRefused = this.callAbandoned = undefined;
+    this.#args = this.#parent = this.#passedKeepers = undefined;
+    this.describe = this.callRefused = this.callAbandoned = undefined;
   }
 
   runInParent<T>(work: () => T): T | undefined {
@@ -56,8 +59,8 @@ export class HandlerUnit implements Unit {
 
   /** An event often carries the transaction of its sender: `emitAsync('paid', { order, manager })`. */
   findPassedKeepers(): readonly ObservedKeeper[] {
-    const args = this.#args ?? [];
-    return findInArguments([...args, ...args.flatMap(fieldsOf)]);
+    const args = this.#args;
+    return args ? (this.#passedKeepers ??= findInArguments([...args, ...args.flatMap(fieldsOf)])) : [];
   }
 }
 

@@ -39,8 +39,7 @@ export const listenerCaller: Caller = {
 
 /** The event bus of CQRS. It is like an emitter, but catches the errors of its handlers, and publishes them. */
 export const eventBusCaller: Caller = {
-  // The bus doesn't wait, which the unit of `observeHandlers` says. Other code that calls the handler does.
-  call: (call) => callPatiently(call, false),
+  call: callPatiently,
 
   onRefused(call, error) {
     if (call.method.onBusy !== 'throw' && isRefusal(error)) reportDropped(call, error);
@@ -51,8 +50,7 @@ export const eventBusCaller: Caller = {
 function callListener(call: MethodCall, sender: Sender): unknown {
   const recipient = findErrorRecipient(call.handler, sender);
   recipients.set(call, recipient);
-  // The unit that `observeHandlers` has opened for an event knows whether its sender waits.
-  const result = callPatiently(call, sender === undefined && recipient === 'nobody');
+  const result = callPatiently(call);
   if (!(result instanceof Promise) || recipient !== 'nobody') return result;
   // An unhandled rejection would end the process. Other errors do that without a lock, too.
   return result.catch((error: unknown) => {
@@ -61,12 +59,13 @@ function callListener(call: MethodCall, sender: Sender): unknown {
   });
 }
 
-function callPatiently(call: MethodCall, isDetached: boolean): unknown {
+function callPatiently(call: MethodCall): unknown {
   // The scheduler calls such a method too. For an event, `observeHandlers` has opened the unit already.
   if (roleOf(call.method).isScheduled) return callDirectly(call);
   const callAbandoned = (error: LockShutdownError): void => reportDropped(call, error);
   const describe = (): string => call.instanceName;
-  return new HandlerUnit(call.args, { isDetached, describe, callAbandoned }).run(() => callDirectly(call));
+  // That unit also knows whether a sender waits. Other code that calls the method does.
+  return new HandlerUnit(call.args, { isDetached: false, describe, callAbandoned }).run(() => callDirectly(call));
 }
 
 function reportDropped(call: MethodCall, error: LockError): void {

@@ -1,6 +1,12 @@
 import type { ModulesContainer } from '@nestjs/core';
 import type { LockShutdownError } from '../../common/errors.js';
-import { wrapBullProcessors, wrapEventBuses, wrapListeners, type RunHandler } from '../internals/handler-calls.js';
+import {
+  wrapBullProcessors,
+  wrapEventBuses,
+  wrapListeners,
+  wrapQueueListeners,
+  type RunHandler,
+} from '../internals/handler-calls.js';
 import { observeEmitters } from '../internals/listeners.js';
 import { findInvoker } from '../invocation.js';
 import { droppedEventsOf } from './dropped-events.js';
@@ -15,10 +21,11 @@ export function observeHandlers(modules: ModulesContainer): void {
       return new HandlerUnit(args, { isDetached: isDetached(), describe: name, callAbandoned }).run(handler);
     };
   const runListener = runForEvent(() => findInvoker() === 'emit');
-  const runForBus = runForEvent(() => true);
+  const runDetached = runForEvent(() => true);
   observeEmitters(modules);
   wrapListeners(modules.values(), runListener);
-  wrapEventBuses(modules.values(), runForBus);
+  wrapEventBuses(modules.values(), runDetached);
+  wrapQueueListeners(modules.values(), runDetached);
   wrapBullProcessors(modules.values(), (describe, args, processor) =>
     new HandlerUnit(args, { occupiesWorker: true, describe }).run(processor),
   );

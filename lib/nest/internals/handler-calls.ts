@@ -60,7 +60,7 @@ export function wrapEventBuses(modules: Iterable<NestModule>, run: RunHandler): 
 }
 
 interface BullExplorer {
-  readonly handleListener: unknown;
+  handleListener(instance: object, name: string, ...others: unknown[]): unknown;
   explore(): unknown;
   handleProcessor(instance: object, name: string, queue: { process: Handler }, ...others: unknown[]): unknown;
 }
@@ -84,6 +84,32 @@ export function wrapBullProcessors(modules: Iterable<NestModule>, run: RunHandle
       const process: Handler = (...args) => queue.process(...args.map(wrap));
       return handleProcessor(instance, name, withMethod(queue, 'process', process), ...others);
     });
+  }
+}
+
+/** The methods with which `@nestjs/bullmq` registers a listener. */
+const QUEUE_LISTENER_METHODS = ['handleWorkerEvents', 'handleQueueEvents'] as const;
+
+type BullMqExplorer = Record<
+  (typeof QUEUE_LISTENER_METHODS)[number],
+  (name: string, provider: { readonly instance: object }, ...others: unknown[]) => unknown
+>;
+
+/** For `@OnWorkerEvent`, `@OnQueueEvent` and its short forms. Must be called before `onModuleInit` of their packages. */
+export function wrapQueueListeners(modules: Iterable<NestModule>, run: RunHandler): void {
+  const found = [...modules].filter(({ metatype }) => 'registerQueue' in metatype);
+  for (const explorer of instancesWith<BullMqExplorer>(found, ...QUEUE_LISTENER_METHODS)) {
+    for (const method of QUEUE_LISTENER_METHODS) {
+      patch(explorer, method, (register, name, provider, ...others) => {
+        const instance = withWrappedMethod(provider.instance, name, run);
+        return register(name, Object.create(provider, { instance: { value: instance } }) as typeof provider, ...others);
+      });
+    }
+  }
+  for (const explorer of instancesWith<BullExplorer>(found, 'handleProcessor', 'handleListener')) {
+    patch(explorer, 'handleListener', (register, instance, name, ...others) =>
+      register(withWrappedMethod(instance, name, run), name, ...others),
+    );
   }
 }
 

@@ -190,6 +190,26 @@ describe.each(KINDS)('An event for a %s', (kind) => {
     expect([handled, errors]).toEqual([[1], []]);
   });
 
+  it('waits for the lock of its sender also with `reentrant`', async () => {
+    const { send, clock, locks, release, handled, errors } = await start(kind, { reentrant: true });
+    await release();
+    await locks.withLock('customer', async () => {
+      send(1);
+      await clock.advance(1000);
+      expect(handled).toEqual([]);
+    });
+    await clock.advance(1000);
+    expect([handled, errors]).toEqual([[1], []]);
+  });
+
+  it('shares the lock of a leader with `reentrant`', async () => {
+    const { send, clock, locks, release, handled } = await start(kind, { reentrant: true });
+    await release();
+    await locks.elect('customer', { onLeadershipAcquired: () => send(1) });
+    await clock.advance(1000);
+    expect(handled).toEqual([1]);
+  });
+
   it.each<WithLockDecoratorOptions>([{ wait: 0 }, { wait: '1s' }, { onBusy: 'skip' }, { onBusy: 'throw' }])(
     'does not wait on with %j',
     async (options) => {
@@ -371,7 +391,7 @@ describe('A listener', () => {
     expect(errors).toEqual([expect.stringContaining('with `acquire`')]);
   });
 
-  it('does not make the code wait that outlives it', async () => {
+  it('lets the code that outlives it wait for only one ttl, so that a timer builds no backlog', async () => {
     let callLater!: () => void;
     let outcome: ReturnType<typeof watch> | undefined;
     @Injectable()
@@ -387,8 +407,35 @@ describe('A listener', () => {
     const { emitter, clock } = await start('Listener', {}, {}, Starter);
     await emitter.emitAsync('started');
     callLater();
-    await clock.advance(0);
+    await clock.advance(TTL_MS - 100);
+    expect(outcome?.outcome).toBe('pending');
+    await clock.advance(200);
     expect(outcome?.outcome).toEqual({ error: expect.any(LockBusyError) });
+  });
+
+  it('is not dropped if a limiter starts its task in the async context of a listener that has ended', async () => {
+    const tasks: (() => Promise<void>)[] = [];
+    /** Like version 3 of p-limit, it starts the next task in the context of the previous one. */
+    const runNext = (): void =>
+      void tasks
+        .shift()?.()
+        .finally(() => setImmediate(runNext));
+    @Injectable()
+    class Limited {
+      @OnEvent('limited')
+      bill(order: Ordered): Promise<void> {
+        return new Promise((resolve, reject) => {
+          tasks.push(() => (order.id === 0 ? Promise.resolve() : app.get(Billing).bill(order)).then(resolve, reject));
+          if (order.id === 0) runNext();
+        });
+      }
+    }
+    const { app, Billing, emitter, clock, release, handled } = await start('ListenerWithoutLock', {}, {}, Limited);
+    for (const id of [0, 1]) emitter.emit('limited', new Ordered(id));
+    await eventually(() => expect(tasks).toEqual([]));
+    await clock.advance(1000);
+    await release();
+    expect(handled).toEqual([1]);
   });
 });
 

@@ -100,6 +100,19 @@ describe('A call that waits by default', () => {
     expect(call.outcome).toEqual({ error: expect.any(LockBusyError) });
   });
 
+  it.each([
+    [{ awaitedBy: 'client' }, 'refused'],
+    [{ awaitedBy: 'application' }, 'refused'],
+    [{}, 'pending'],
+  ] as const)('in a unit with %j that begins after the end of a listener, is %s', async (facts, expected) => {
+    const { runtime, callForB } = await start();
+    const listener = new HandlerUnit();
+    listener.end();
+    const call = watch(runInUnit(listener, () => runInUnit({ isOpen: true, ...facts }, callForB)));
+    await runtime.advance(100);
+    expect(call.outcome === 'pending' ? 'pending' : 'refused').toBe(expected);
+  });
+
   it('goes on while the holders change', async () => {
     const { memory, runtime, callForB } = await start();
     const call = watch(emit(() => inTransaction(callForB)));

@@ -1,11 +1,12 @@
 import { describe, expect, it, jest } from '@jest/globals';
-import { LockBusyError, LockManager, LockReentryError, WithLock, type WithLockOptions } from 'nestjs-fenced-lock';
+import { LockBusyError, LockManager, WithLock, type WithLockOptions } from 'nestjs-fenced-lock';
 import { withLocks } from 'nestjs-fenced-lock/testing';
 import { pause } from '../../../../lib/common/promises.js';
 import { HandlerUnit } from '../../../../lib/nest/calls/handler-unit.js';
 import { runQueueJob } from '../../../../lib/nest/calls/queue-job-unit.js';
 import { runAsInvoked } from '../../../../lib/nest/invocation.js';
 import { FakeTransaction } from '../../../integration/nest/fake-transaction.js';
+import { provided } from '../../../support/locks/provided-transaction.js';
 import { manualLocks, watch, withMethods } from '../../../support/locks/manual-locks.js';
 
 const WAIT = { wait: '10m' } as const;
@@ -305,48 +306,52 @@ describe('No call fails for a deadlock', () => {
     expect(await outcomesAfter(12_000, calls)).toEqual(['done', 'done', 'done']);
   });
 
-  it('if it asks for the key of its own caller, which keeps its error and its time', async () => {
-    const { locks, sleep, runtime } = start();
-    const call = watch(
-      locks.withLock('a', async () => {
-        const inner = locks.withLock('a', { wait: '5s' }, idle);
-        await sleep(10);
-        await inner;
-      }),
-    );
-    await runtime.advance(4900);
-    expect(call.outcome).toBe('pending');
-    await runtime.advance(200);
-    expect(call.outcome).toEqual({ error: expect.any(LockReentryError) });
+  it('if it asks for the key of its own caller, which has only started it', async () => {
+    const { locks, sleep, outcomesAfter } = start();
+    const inner = Promise.withResolvers<void>();
+    const outer = locks.withLock('a', async () => {
+      inner.resolve(locks.withLock('a', WAIT, idle));
+      await sleep(8000);
+    });
+    expect(await outcomesAfter(9000, [outer, inner.promise])).toEqual(['done', 'done']);
+  });
+
+  it.each<[string, (call: () => Promise<void>) => Promise<void>]>([
+    ['directly', (call) => call()],
+    ['through `emitAsync`', (call) => new HandlerUnit([], { isDetached: false }).run(call)],
+  ])('if a transaction has only started its call, %s', async (_, startCall) => {
+    const { locks, inTransaction, nest, sleep, outcomesAfter } = start();
+    const [tx, started] = [new FakeTransaction(), Promise.withResolvers<void>()];
+    const transaction = provided(tx, async () => {
+      await inTransaction(tx, 'b');
+      started.resolve(startCall(() => inTransaction(tx, 'a')));
+      await sleep(8000);
+    });
+    const calls = [nest(locks, 'a', 'b'), transaction, started.promise];
+    expect(await outcomesAfter(9000, calls)).toEqual(['done', 'done', 'done']);
   });
 });
 
-describe('The search for deadlocks', () => {
-  it('asks the store nothing before a call has waited for a second under a key, and stops with that wait', async () => {
-    const { locks, memory, runtime, nest } = start();
-    using reads = jest.spyOn(memory, 'readLogs');
-    await memory.acquire('taken', 'another instance', 20_000);
-    void locks.withLock('taken', WAIT, idle);
-    void nest(locks, 'a', 'taken', { wait: '900ms' }).catch(idle);
-    await runtime.advance(10_000);
-    expect(reads).not.toHaveBeenCalled();
-
-    void nest(locks, 'a', 'taken');
-    await runtime.advance(5000);
-    expect((await memory.readLogs()).size).toBe(1);
-    await runtime.advance(12_000);
-    reads.mockClear();
-    await runtime.advance(10_000);
-    expect([reads.mock.calls.length, (await memory.readLogs()).size]).toEqual([0, 0]);
+describe('A call that waits for a key of the work that awaits it', () => {
+  it('fails after a second, also if that work has begun to await it only later', async () => {
+    const { locks, sleep, outcomesAfter } = start();
+    const call = locks.withLock('a', async () => {
+      const inner = locks.withLock('a', WAIT, idle);
+      await sleep(10);
+      await inner;
+    });
+    expect(await outcomesAfter(990, [call])).toEqual(['pending']);
+    expect(await outcomesAfter(100, [call])).toEqual(['LockReentryError']);
   });
 
-  it.each(['readLogs', 'appendToLog'] as const)('goes on within the instance if `%s` fails', async (method) => {
-    const fail = () => Promise.reject(new Error('Not allowed.'));
-    const { locks, nest, sleep, outcomesAfter } = start((memory) => withMethods(memory, { [method]: fail }));
-    const calls = [
-      nest(locks, 'a', 'b'),
-      locks.withLock('b', () => sleep(3000).then(() => locks.withLock('a', WAIT, idle))),
-    ];
-    expect((await outcomesAfter(5000, calls)).sort()).toEqual(['deadlock', 'done']);
+  it('fails after a second if that is a transaction, which its listener has not got', async () => {
+    const { locks, inTransaction, outcomesAfter, warnings } = start();
+    const tx = new FakeTransaction();
+    const transaction = provided(tx, async () => {
+      await inTransaction(tx, 'a');
+      await new HandlerUnit([], { isDetached: false }).run(() => locks.withLock('a', idle));
+    });
+    expect(await outcomesAfter(1100, [transaction])).toEqual(['deadlock']);
+    expect(warnings).toEqual([expect.stringContaining('pass that transaction to this call')]);
   });
 });

@@ -22,7 +22,7 @@ describe('A cycle of waits', () => {
     expect(victimsOf(...cycle, waitOf('3', ['c'], ['a']))).toEqual(['2']);
   });
 
-  it('is not made of calls that all want the key of their common caller', () => {
-    expect(victimsOf(waitOf('1', ['a'], ['a']), waitOf('2', ['a'], ['a']))).toEqual([]);
+  it('is also made of a single call that wants the key of its own caller', () => {
+    expect(victimsOf(waitOf('1', ['a'], ['a']), waitOf('2', [], ['a']))).toEqual(['1']);
   });
 });

@@ -230,13 +230,28 @@ describe('A key that a transaction keeps', () => {
     expect([first.outcome, second.outcome]).toEqual([{ error: expect.any(LockBusyError) }, { value: 'saved' }]);
   });
 
-  it('ends after `maxHold`, and then has no marker', async () => {
-    const { call, locks, runs, runtime, tx } = start();
-    await call(tx, 'a', { ...once('pay'), maxHold: '1m' });
-    await runtime.advance(120_000);
-    expect(await locks.isLocked('a')).toBe(false);
-    await tx.commit();
-    expect(await runs('a', once('pay'))).toBe(true);
+  describe.each<WithLockOptions>([{ maxHold: '1m' }, { autoRenew: false }])('with %j', (limit) => {
+    it.each([
+      ['commit', false],
+      ['rollBack', true],
+    ] as const)('ends in time, and is taken again only for the markers of a commit (%s)', async (end, runsAgain) => {
+      const { call, locks, runs, runtime, tx } = start();
+      for (const name of ['pay', 'ship']) await call(tx, ['a', 'b'], { ...once(name), ...limit });
+      await runtime.advance(120_000);
+      expect(await locks.isLocked('a')).toBe(false);
+      await tx[end]();
+      for (const name of ['pay', 'ship']) expect(await runs(['a', 'b'], once(name))).toBe(runsAgain);
+    });
+
+    it('has no marker if it is busy at the commit, which the log says', async () => {
+      const { call, locks, runtime, tx, warnings } = start();
+      await call(tx, 'a', { ...once('pay'), ...limit });
+      await runtime.advance(120_000);
+      const other = await locks.acquire('a');
+      await tx.commit();
+      expect([other.held, await locks.isDone('a', 'pay')]).toEqual([true, false]);
+      expect(warnings.at(-1)).toMatch(/"a" expired before the commit.*was busy.*can run again/);
+    });
   });
 
   it('ends with the shutdown if the transaction never does', async () => {

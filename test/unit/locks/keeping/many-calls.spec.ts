@@ -4,7 +4,8 @@ import type { HeldLock } from '../../../../lib/locks/holding/held-lock.js';
 import type { LockSettings } from '../../../../lib/locks/lock.options.js';
 import type { TaskGroup } from '../../../../lib/locks/shutdown/task-group.js';
 import { Keeper } from '../../../../lib/locks/keeping/keeper.js';
-import { KeptKeys, PendingMarker, type KeepingContext } from '../../../../lib/locks/keeping/kept-keys.js';
+import { KeptKeys, type KeepingContext } from '../../../../lib/locks/keeping/kept-keys.js';
+import { PendingMarker } from '../../../../lib/locks/keeping/pending-marker.js';
 import { ReentryTurns } from '../../../../lib/locks/holding/reentry-turns.js';
 import { ManualRuntime } from '../../../../lib/testing/manual-runtime.js';
 

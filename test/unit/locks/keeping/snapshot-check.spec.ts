@@ -3,6 +3,7 @@ import { LockManager, LockOptionsError, WithLock, type WithLockDecoratorOptions 
 import { withLocks } from 'nestjs-fenced-lock/testing';
 import { readTransaction, requireEnd } from '../../../../lib/fencing/observed-transactions.js';
 import { TransactionWatch } from '../../../../lib/fencing/transactions/transaction-watch.js';
+import { awaitFirstStatement } from '../../../../lib/fencing/transactions/watching.js';
 import { withSettings } from '../../../../lib/locks/lock.options.js';
 import { Keeper } from '../../../../lib/locks/keeping/keeper.js';
 import { findScope } from '../../../../lib/locks/units/lock-scope.js';
@@ -10,6 +11,7 @@ import { runInUnit } from '../../../../lib/locks/units/unit.js';
 import { HandlerUnit } from '../../../../lib/nest/calls/handler-unit.js';
 import { FakeTransaction } from '../../../integration/nest/fake-transaction.js';
 import { manualLocks } from '../../../support/locks/manual-locks.js';
+import { provided } from '../../../support/locks/provided-transaction.js';
 
 const REFUSAL = /reads from a snapshot.*Take the lock first.*READ COMMITTED.*`allowOldSnapshot: true`/;
 
@@ -157,14 +159,76 @@ describe('A call in a transaction that reads from a snapshot', () => {
   });
 });
 
-it.each(['read committed', 'serializable'])(
-  'A transaction under %s is asked once, and refuses nothing',
-  async (level) => {
-    const { call, tx } = start(level);
-    expect([await call(), await call()]).toEqual(['read', 'read']);
-    expect(tx.sent).toEqual(['SHOW transaction_isolation', 'SELECT 1', 'SELECT 1']);
-  },
-);
+it.each([
+  ['read committed', ['SHOW transaction_isolation']],
+  ['serializable', ['SHOW transaction_isolation', 'SHOW default_transaction_isolation']],
+])('A transaction of a session whose default is %s is asked once, and refuses nothing', async (level, questions) => {
+  const { call, tx } = start(level);
+  expect([await call(), await call()]).toEqual(['read', 'read']);
+  expect(tx.sent).toEqual([...questions, 'SELECT 1', 'SELECT 1']);
+});
+
+it('A call in a serializable transaction of PostgreSQL is refused if other transactions have a lower level', async () => {
+  const { call, tx } = start();
+  tx.query = async (sql) => [{ level: sql.includes('default') ? 'read committed' : 'serializable' }];
+  await expect(call()).rejects.toThrow(REFUSAL);
+});
+
+describe('A callback in a transaction with a snapshot, which it gets through a variable,', () => {
+  const [READ, INSERT, UPDATE] = ['SELECT n FROM t', 'INSERT INTO t VALUES (1)', 'UPDATE t SET n = n + 1'];
+
+  /** Resolves with the outcome, and with the statements that were sent. */
+  async function send(statements: string[], { isUnused = false, calls = 1 } = {}) {
+    const { locks, tx } = start();
+    if (isUnused) awaitFirstStatement(tx, tx, ['query']);
+    const work = async (): Promise<void> => {
+      for (const statement of statements) await tx.query(statement);
+    };
+    const transaction = provided(tx, async () => {
+      for (let call = 0; call < calls; call++) await locks.withLock('number', work);
+    });
+    const outcome = await transaction.then(
+      () => 'saved',
+      (error: LockOptionsError) => (REFUSAL.test(error.fullMessage) ? 'refused' : error),
+    );
+    return [outcome, tx.sent.slice(0, -1)];
+  }
+
+  it.each([[[READ, READ]], [[INSERT, UPDATE]], [[UPDATE, READ]]])('can send %j', async (statements) => {
+    expect(await send(statements)).toEqual(['saved', ['SHOW transaction_isolation', ...statements]]);
+  });
+
+  it.each([[[READ, INSERT]], [[READ, UPDATE]], [['INSERT INTO t SELECT max(n) + 1 FROM t']]])(
+    'is refused at the write of %j',
+    async (statements) => {
+      expect(await send(statements)).toEqual(['refused', ['SHOW transaction_isolation', ...statements.slice(0, -1)]]);
+    },
+  );
+
+  it('can read and write, also in a further call, if the transaction has sent nothing before the lock', async () => {
+    expect(await send([READ, UPDATE], { isUnused: true, calls: 2 })).toEqual(['saved', [READ, UPDATE, READ, UPDATE]]);
+  });
+
+  it('is refused if parallel code sends the first statement while it waits for its key', async () => {
+    const { locks, read, runtime, tx } = start();
+    awaitFirstStatement(tx, tx, ['query']);
+    const holder = await locks.acquire('number');
+    const transaction = provided(tx, async () => {
+      const call = locks.withLock('number', { wait: '1m' }, () => read().then(() => tx.query(UPDATE)));
+      await runtime.advance(100);
+      await read();
+      await holder.release();
+      await call;
+    });
+    await expect(transaction).rejects.toThrow(REFUSAL);
+  });
+});
+
+it('A method that gets a transaction with a snapshot can insert, but not search rows for an update', async () => {
+  const { call, tx } = start();
+  await call({}, () => tx.query('INSERT INTO payments VALUES (1)'));
+  await expect(call({}, () => tx.query('UPDATE payments SET n = 1'))).rejects.toThrow(REFUSAL);
+});
 
 it.each([
   ['is missing', undefined],

@@ -15,7 +15,7 @@ import { findScope } from '../../../../lib/locks/units/lock-scope.js';
 import { withSettings, type LockSettings } from '../../../../lib/locks/lock.options.js';
 import { TaskGroup } from '../../../../lib/locks/shutdown/task-group.js';
 import { Keeper } from '../../../../lib/locks/keeping/keeper.js';
-import { PendingMarker } from '../../../../lib/locks/keeping/kept-keys.js';
+import { PendingMarker } from '../../../../lib/locks/keeping/pending-marker.js';
 import { TransactionWatch } from '../../../../lib/fencing/transactions/transaction-watch.js';
 import { FakeTransaction } from '../../../integration/nest/fake-transaction.js';
 import { manualLocks, steal, watch } from '../../../support/locks/manual-locks.js';
