@@ -34,7 +34,7 @@ export const knex: Library = sqlLibrary({
   }),
   sources: [
     { methods: ['queryBuilder', 'isCompleted'], read: readTransaction },
-    { methods: ['queryBuilder', 'transactionProvider'], attach },
+    { methods: ['queryBuilder', 'transactionProvider'], attach: attachKnex },
   ],
 });
 
@@ -57,7 +57,7 @@ export function routeKnex(trx: any, gate: StatementGate): object {
   return trx;
 }
 
-function attach({ client, context }: any): void {
+export function attachKnex({ client, context }: any): void {
   hookOnce(client, { transaction: begin });
   hookOnce(context, {
     _transaction: (call, args) => (args[0] ? call(args) : beginWithoutCallback(() => call(args), readTransaction)),

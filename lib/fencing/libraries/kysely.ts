@@ -35,7 +35,7 @@ export const kysely: Library = sqlLibrary({
     // Kysely doesn't listen for the `error` event of a client of pg, and keeps that client in a private field.
     crashesOnDisconnect: () => true,
   }),
-  sources: [{ methods: ['selectFrom', 'withoutPlugins'], read: readTransaction, attach }],
+  sources: [{ methods: ['selectFrom', 'withoutPlugins'], read: readTransaction, attach: attachKysely }],
 });
 
 function dialectOfKysely(db: any): SqlSession['dialect'] {
@@ -71,7 +71,7 @@ export function routeKysely(trx: any, gate: StatementGate): object {
 }
 
 /** Each step of a builder returns a new one, which hides its options. */
-function attach(db: any): void {
+export function attachKysely(db: any): void {
   const note = (object: object, level: unknown): object => {
     isolationLevels.set(object, level);
     return object;

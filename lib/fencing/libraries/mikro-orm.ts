@@ -1,11 +1,12 @@
 import { hasMethods } from '../../common/has-methods.js';
 import { LockOptionsError } from '../../common/errors.js';
+import { isObject } from '../../common/passive-reading.js';
 import { dialectOf, requireTransaction, type SqlSession } from '../sql-session.js';
 import { afterSenders, beginWithoutCallback, runInTransaction } from '../transactions/beginning.js';
 import { forMethods, hookOnce, intercept } from '../transactions/interceptors.js';
 import type { StatementGate } from '../transactions/statement-gate.js';
-import { routeKnex } from './knex.js';
-import { routeKysely } from './kysely.js';
+import { attachKnex, routeKnex } from './knex.js';
+import { attachKysely, routeKysely } from './kysely.js';
 import {
   callUnseen,
   refuseOptions,
@@ -121,10 +122,23 @@ function isSavepointOf(trx: any, outer: object): boolean {
   return parent !== undefined && (parent === outer || isSavepointOf(parent, outer));
 }
 
+const attachedClients = new WeakSet<object>();
+
+/** Only the library below sees the first statement of a transaction. A connection can get its client late, or a new one. */
+async function attachClient(connection: any): Promise<void> {
+  await connection.ensureConnection?.();
+  const client: unknown = connection.getKnex?.() ?? connection.getClient?.();
+  if (!isObject(client) || attachedClients.has(client)) return;
+  attachedClients.add(client);
+  if (hasMethods(client, 'queryBuilder')) attachKnex(client);
+  else if (hasMethods(client, 'selectFrom')) attachKysely(client);
+}
+
 function attach(em: any, readInner: ReadTransaction): void {
   hookOnce(em.driver.getConnection('write'), {
-    async begin(call, args) {
+    async begin(call, args, connection) {
       const { ctx, isolationLevel } = args[0] ?? {};
+      if (!ctx) await attachClient(connection);
       const trx: object = await (ctx ? call(args) : afterSenders(() => call(args)));
       isolationLevels.set(trx, ctx ? isolationLevels.get(ctx) : isolationLevel);
       if (ctx && ctx !== trx) parents.set(trx, ctx);

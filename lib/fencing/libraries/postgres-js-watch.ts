@@ -34,9 +34,15 @@ export function createSources(sessionOf: (tx: object) => SqlSession): Source[] {
 /** Each way to start a query calls this method, perhaps several times. */
 const handle: Interceptor = (call, args, query) => {
   const watch: TransactionWatch | undefined = query.handler?.[WATCH];
-  if (watch && !query.executed) for (const { strings } of query.parts ?? [query]) noteQuery(watch, strings);
+  if (watch && !query.executed && !endsOwnSavepoint(query))
+    for (const { strings } of query.parts ?? [query]) noteQuery(watch, strings);
   return call(args);
 };
+
+/** Version 3 sends this like a query of the work. But it begins its savepoints before their callback, where nothing sees that. */
+function endsOwnSavepoint({ strings, args }: any): boolean {
+  return strings[0] === 'rollback to ' && /^"s\d/.test(args[0]?.value);
+}
 
 /** A fragment or a file hides its text, and so counts as a write. */
 function noteQuery(watch: TransactionWatch, strings: readonly string[]): void {
@@ -51,6 +57,8 @@ function beginWith(createWatch: (tx: object) => TransactionWatch, outerTx?: obje
       // `savepoint` also takes a query as a template.
       const work = Array.isArray(args[0]) ? (tx: any) => tx(...args) : args.at(-1);
       const runWork = (tx: any): unknown => {
+        // A provider and its Proxy each get a wrapper.
+        if (readProvided(tx)) return work(tx);
         const watch = register(tx);
         const nest = beginWith(createWatch, tx);
         tx.unsafe('').handler[WATCH] = watch;

@@ -106,6 +106,8 @@ const begin: Interceptor = (call, [work, ...rest]) =>
   watchPromise(
     (register, check) => {
       const run = (tx: object): unknown => {
+        // A provider and its Proxy each get a wrapper.
+        if (readProvided(tx)) return work(tx);
         route(tx, toGate(register(tx)));
         return check(runInTransaction(readProvided(tx), () => work(tx)));
       };

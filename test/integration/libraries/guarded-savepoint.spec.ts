@@ -3,7 +3,8 @@ import { fencedTransaction, fencingSchemaSql, LockManager, MemoryStore } from 'n
 import { onTestFinished } from '../../support/on-test-finished.js';
 import { installLibraries } from './application.js';
 
-const { DataSource } = (await installLibraries())('typeorm');
+const load = await installLibraries();
+const { DataSource } = load('typeorm');
 
 // With SQLite, only the query runner shows a savepoint. A connection of pg would show it too.
 it('Work with `once` runs again after a guarded transaction of TypeORM has rolled back its savepoint', async () => {
@@ -22,4 +23,19 @@ it('Work with `once` runs again after a guarded transaction of TypeORM has rolle
   });
   await fencedTransaction(source, fence, deposit);
   expect(await source.query('SELECT amount FROM deposits')).toEqual([{ amount: 5 }]);
+});
+
+it('A guarded call with another lock joins its outer transaction in a savepoint of Knex', async () => {
+  const knex = load('knex')({ client: 'better-sqlite3', connection: { filename: ':memory:' }, useNullAsDefault: true });
+  onTestFinished(() => knex.destroy());
+  await knex.raw(fencingSchemaSql('sqlite'));
+  await knex.raw('CREATE TABLE items (id int)');
+  const locks = new LockManager(new MemoryStore());
+  const guarded = (key: string, work: (trx: any) => Promise<unknown>) =>
+    locks.withLock(key, (lock) => fencedTransaction(knex, lock, work));
+
+  await guarded('import', async (trx) => {
+    await trx.transaction(async () => void (await guarded('item', (inner) => inner('items').insert({ id: 1 }))));
+  });
+  expect(await knex('items')).toEqual([{ id: 1 }]);
 });

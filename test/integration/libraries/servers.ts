@@ -45,8 +45,8 @@ export async function startMongo(...args: string[]): Promise<Database> {
 }
 
 /** Transactions need a replica set. This one has a single member. */
-export async function startMongoReplicaSet(load: Load): Promise<Database> {
-  const server = await startMongo('--replSet=rs');
+export async function startMongoReplicaSet(load: Load, ...args: string[]): Promise<Database> {
+  const server = await startMongo('--replSet=rs', ...args);
   const client = new (load('mongodb').MongoClient)(server.url);
   const admin = client.db('admin');
   await admin.command({ replSetInitiate: { _id: 'rs', members: [{ _id: 0, host: new URL(server.url).host }] } });

@@ -37,11 +37,16 @@ function casesOf(versions: string, server: string): [string, Kind][] {
   cases.push(['the driver', 'fencedTransaction'], ['MikroORM', 'MikroORM']);
   if (server === 'MySQL') cases.unshift(['Prisma', 'argument from a service'], ['Kysely', 'argument from a service']);
   if (server === 'PostgreSQL') {
-    cases.push(['the driver', 'argument'], ['postgres.js', 'fencedTransaction'], ['Drizzle', 'Drizzle on postgres.js']);
+    cases.push(
+      ['the driver', 'argument'],
+      ['postgres.js', 'fencedTransaction'],
+      ['postgres.js', 'argument'],
+      ['Drizzle', 'Drizzle on postgres.js'],
+    );
   }
   if (versions === 'versions/previous') return cases;
   if (server === 'PostgreSQL') cases.push(['the driver', '@nestjs-cls/transactional with pg-promise']);
-  if (server === 'PostgreSQL') cases.push(['Prisma 8', 'fencedTransaction']);
+  if (server === 'PostgreSQL') cases.push(['Prisma 8', 'fencedTransaction'], ['Prisma 8', 'argument']);
   cases.push(['TypeORM', '@nestjs-cls/transactional'], ['Prisma', '@nestjs-cls/transactional with Prisma']);
   // CLS stays switched on, so no other test of Sequelize may follow.
   return [...cases, ['Sequelize', 'Sequelize with CLS']];

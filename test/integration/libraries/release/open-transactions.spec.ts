@@ -162,7 +162,8 @@ async function readCounter(): Promise<number> {
 describe.each(allIfThorough(['versions/current', 'versions/previous', 'latest']))(
   'With the libraries of %s',
   (versions) => {
-    describe.each(LIBRARIES)('a transaction of %s in an argument', (library) => {
+    const further = versions === 'versions/previous' ? ['postgres.js'] : ['postgres.js', 'Prisma 8'];
+    describe.each([...LIBRARIES, ...further])('a transaction of %s in an argument', (library) => {
       testLibrary(versions, library, 'argument');
 
       if (library === 'TypeORM') {
@@ -170,8 +171,7 @@ describe.each(allIfThorough(['versions/current', 'versions/previous', 'latest'])
       }
     });
 
-    const onlyGuarded = versions === 'versions/previous' ? ['postgres.js'] : ['postgres.js', 'Prisma 8'];
-    describe.each([...LIBRARIES, ...onlyGuarded])('a guarded transaction of %s', (library) =>
+    describe.each([...LIBRARIES, ...further])('a guarded transaction of %s', (library) =>
       testLibrary(versions, library, 'fencedTransaction'),
     );
 
