@@ -101,12 +101,12 @@ export class LockWarnings {
     });
   }
 
-  notMarkedAfterExpiry({ key }: Lock, refusal: LockError): void {
+  notMarkedAfterLoss({ key }: Lock, refusal: LockError): void {
     const reason = refusal instanceof LockBusyError ? 'was busy' : 'could not be taken again';
-    this.#add(`not marked after expiry ${reason}`, key, (locks) => {
+    this.#add(`not marked after loss ${reason}`, key, (locks) => {
       return (
-        `${locks} expired before the commit of the transaction, and the key ${reason} at the commit. ` +
-        'The work is saved, but has no completion marker, so it can run again. Let `maxHold`, or a `ttl` without renewal, cover the whole transaction.'
+        `${locks} ended before the commit of the transaction, and the key ${reason} at the commit. ` +
+        'The work is saved, but has no completion marker, so it can run again. Let `maxHold`, `shutdownTimeout` and a `ttl` without renewal cover the whole transaction.'
       );
     });
   }

@@ -66,18 +66,15 @@ export function attachKnex({ client, context }: any): void {
 
 /** Without a callback of the application, Knex passes one of its own. */
 const begin: Interceptor = (call, [work, ...rest]) => {
-  let level: unknown;
+  let transaction: any;
   const run = (trx: any): unknown => {
-    isolationLevels.set(trx, level);
+    // The caller can set the level on that object after this call.
+    isolationLevels.set(trx, transaction.isolationLevel);
     awaitFirstStatement(trx);
     intercept(trx, { commit: (commit, args) => noteCommit(commit(args)) });
     return runInTransaction(readTransaction(trx), () => work(traceSavepoints(trx)));
   };
-  return afterSenders(() => {
-    const transaction = withTrace((traced) => call([traced, ...rest]), run);
-    level = transaction.isolationLevel;
-    return transaction;
-  });
+  return afterSenders(() => (transaction = withTrace((traced) => call([traced, ...rest]), run)));
 };
 
 /** The event also shows the statements of savepoints. */

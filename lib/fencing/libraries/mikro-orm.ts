@@ -150,7 +150,7 @@ function attach(em: any, readInner: ReadTransaction): void {
     transactional(call, [work, ...rest], self) {
       const outer: unknown = callUnseen(self, 'getTransactionContext');
       const run = (fork: any): unknown => {
-        const trx = fork.getTransactionContext();
+        const trx = fork?.getTransactionContext?.();
         const isNew = trx && trx !== outer && !parents.has(trx);
         return isNew ? runInTransaction(readManager(fork, readInner), () => work(fork)) : work(fork);
       };

@@ -57,8 +57,8 @@ function beginWith(createWatch: (tx: object) => TransactionWatch, outerTx?: obje
       // `savepoint` also takes a query as a template.
       const work = Array.isArray(args[0]) ? (tx: any) => tx(...args) : args.at(-1);
       const runWork = (tx: any): unknown => {
-        // A provider and its Proxy each get a wrapper.
-        if (readProvided(tx)) return work(tx);
+        // A test can have replaced the method. And a provider and its Proxy each get a wrapper.
+        if (!hasMethods(tx, 'savepoint', 'unsafe', 'file') || readProvided(tx)) return work(tx);
         const watch = register(tx);
         const nest = beginWith(createWatch, tx);
         tx.unsafe('').handler[WATCH] = watch;

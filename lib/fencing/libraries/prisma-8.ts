@@ -106,8 +106,8 @@ const begin: Interceptor = (call, [work, ...rest]) =>
   watchPromise(
     (register, check) => {
       const run = (tx: object): unknown => {
-        // A provider and its Proxy each get a wrapper.
-        if (readProvided(tx)) return work(tx);
+        // A test can have replaced the method. And a provider and its Proxy each get a wrapper.
+        if (!hasMethods(tx, 'toSql') || !isTransaction(tx) || readProvided(tx)) return work(tx);
         route(tx, toGate(register(tx)));
         return check(runInTransaction(readProvided(tx), () => work(tx)));
       };

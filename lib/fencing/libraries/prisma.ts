@@ -1,5 +1,6 @@
 import { hasMethods } from '../../common/has-methods.js';
 import { LockOptionsError } from '../../common/errors.js';
+import { isObject } from '../../common/passive-reading.js';
 import type { Access } from '../../locks/keeping/keeper.js';
 import { hasCode } from '../database-errors.js';
 import { dialectOf, forDriver, requireTransaction, type SqlSession } from '../sql-session.js';
@@ -121,6 +122,8 @@ function attach(client: any): void {
     let engine: Engine | undefined;
     let id: unknown;
     const run = (tx: any): unknown => {
+      // A test can have replaced the method.
+      if (!isObject(tx) || !readTransaction(tx)) return work(tx);
       isolationLevels.set(tx, isNested ? isolationLevels.get(self) : level);
       if (isNested) return work(tx);
       engine = engineOf(tx);
@@ -129,7 +132,7 @@ function attach(client: any): void {
     };
     const begin = (): Promise<unknown> => call([run, ...args.slice(1)]);
     if (isNested) return begin();
-    return noteCommit(afterSenders(begin).finally(() => engine?.running.delete(id)));
+    return noteCommit(Promise.resolve(afterSenders(begin)).finally(() => engine?.running.delete(id)));
   };
   if (isReal(client)) hookOnce(client._originalClient, { $transaction });
 }

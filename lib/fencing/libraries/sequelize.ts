@@ -75,8 +75,9 @@ const begin: Interceptor = (call, args) => {
   const isSavepoint = Boolean(args[0]?.transaction);
   if (isSavepoint) return call(args);
   const noteBegin = (transaction: any): ObservedTransaction | undefined => {
-    awaitFirstStatement(transaction, transaction.connection, [...STATEMENT_METHODS, 'execSql']);
-    return readTransaction(transaction);
+    const observed = readTransaction(transaction);
+    if (observed) awaitFirstStatement(transaction, transaction.connection, [...STATEMENT_METHODS, 'execSql']);
+    return observed;
   };
   const work = args.at(-1);
   if (typeof work !== 'function') return beginWithoutCallback(() => call(args), noteBegin);
@@ -117,6 +118,8 @@ function watchTransaction(transaction: any): TransactionWatch {
       return watch.checkAndCommit(() => watch.ending(true)(call, args));
     },
     rollback: watch.ending(false),
+    // A rollback drops such a hook, as it does a write.
+    afterCommit: watch.using('blind write'),
     // The hooks of `afterCommit` can ask for a kept key. Without `forceCleanup`, this also follows a failed commit.
     cleanup: before(() => transaction.forceCleanup && watch.end(commits)),
   });

@@ -86,7 +86,10 @@ export function beginWithoutCallback(
   owner?: object,
 ): PromiseLike<unknown> {
   const begun = enterTransaction(owner);
-  return afterSenders(begin).then((result: unknown) => {
+  const beginning = afterSenders(begin);
+  // A test can have replaced the method.
+  if (typeof beginning?.then !== 'function') return beginning;
+  return beginning.then((result: unknown) => {
     begun(read(result));
     return result;
   });

@@ -1,6 +1,13 @@
 import { isPromise } from 'node:util/types';
 import { ignoringErrors } from '../../common/passive-reading.js';
-import { Keeper, type Access, type ObservedKeeper, type Snapshot, type Use } from '../../locks/keeping/keeper.js';
+import {
+  isWrite,
+  Keeper,
+  type Access,
+  type ObservedKeeper,
+  type Snapshot,
+  type Use,
+} from '../../locks/keeping/keeper.js';
 import { currentUnits } from '../../locks/units/unit.js';
 import { hasCode, IN_FAILED_TRANSACTION, ROLLBACKS } from '../database-errors.js';
 import type { SqlDialect, SqlSession } from '../sql-session.js';
@@ -21,8 +28,8 @@ const ROLLBACK = /^(?:rollback|abort|prepare)\b/i;
 export interface UnsentChanges {
   /** Returns what the library has now. */
   read(): Use;
-  /** Returns a function that tells later whether they have changed. */
-  watch(): () => boolean;
+  /** Returns a function that tells later whether code has added to them. */
+  watch(): () => Use;
 }
 
 /** What happens to one transaction of the application, from the first locked call in it until its end. */
@@ -32,6 +39,7 @@ export class TransactionWatch extends Keeper implements Snapshot {
   readonly #level: IsolationLevel;
   /** Undefined if nothing shows its statements. */
   #uses: number | undefined;
+  #writes = 0;
   #isUnused = false;
   #unsent: UnsentChanges | undefined;
   /** `doubtful` after a statement that may have rolled it back. With `verified`, other code finds that out. */
@@ -82,8 +90,14 @@ export class TransactionWatch extends Keeper implements Snapshot {
     };
   }
 
-  override watchChanges(): () => boolean {
-    return this.#unsent?.watch() ?? super.watchChanges();
+  override watchChanges(): () => Use {
+    if (!this.#unsent) return super.watchChanges();
+    const [readChanges, writes] = [this.#unsent.watch(), this.#writes];
+    return () => {
+      const changes = readChanges();
+      // A flush by other code can have sent them.
+      return changes === 'unused' && writes !== this.#writes ? 'unknown' : changes;
+    };
   }
 
   /** For a new watch whose transaction has sent no statement yet. */
@@ -146,6 +160,7 @@ export class TransactionWatch extends Keeper implements Snapshot {
   noteAccess(access: Access): void {
     for (const { keeperUser } of currentUnits()) keeperUser?.used(this, access);
     if (access !== 'none') this.#isUnused = false;
+    if (isWrite(access)) this.#writes++;
     if (this.#uses !== undefined) this.#uses++;
   }
 

@@ -15,6 +15,10 @@ export interface KeptWork {
  */
 export type Access = 'read' | 'write' | 'blind write' | 'other' | 'none';
 
+export function isWrite(access: Access): boolean {
+  return access === 'write' || access === 'blind write';
+}
+
 /** What any code has done with a keeper. `unused` and `written` are proven. */
 export type Use = 'unused' | 'written' | 'unknown';
 
@@ -111,9 +115,9 @@ export class Keeper {
     return () => 'unknown';
   }
 
-  /** Returns a function that tells later whether it has got a change that no statement shows yet. That can be slow. */
-  watchChanges(): () => boolean {
-    return () => false;
+  /** Returns a function that tells later whether it has got a change that no statement of the running code shows. */
+  watchChanges(): () => Use {
+    return () => 'unused';
   }
 
   workEnded(): KeptWork {

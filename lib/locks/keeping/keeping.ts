@@ -10,7 +10,7 @@ import type { Tie } from '../units/tie.js';
 import { enterUnit, type Unit } from '../units/unit.js';
 import { Borrowing } from './borrowing.js';
 import { Handover } from './handover.js';
-import type { Access, Keeper, KeeperUser, SenderLoan } from './keeper.js';
+import type { Access, Keeper, KeeperUser, SenderLoan, Use } from './keeper.js';
 import type { Keepers } from './keepers.js';
 import { ListenerLoan } from './listener-loan.js';
 import { OwnUse } from './own-use.js';
@@ -49,8 +49,8 @@ export class Keeping implements KeeperUser {
   #endHandle: (() => void) | undefined = undefined;
   #ownUse: OwnUse | undefined = undefined;
   #snapshotCheck: SnapshotCheck | undefined = undefined;
-  /** Reports the changes that a library has not sent yet. */
-  #noteChanges: (() => void) | undefined = undefined;
+  /** Says for each keeper whether it has got changes that its library sends later. */
+  #changes: ReadonlyMap<Keeper, () => Use> | undefined = undefined;
   #handover: Handover | undefined = undefined;
 
   constructor(
@@ -118,12 +118,9 @@ export class Keeping implements KeeperUser {
     const ties = this.#openTies;
     this.#handover = this.#createHandover(scope, ties);
     this.#beginSnapshotCheck(scope.lock.lenders ?? [scope.lock]);
-    const watches = ties
-      .filter(({ isCertain }) => !isCertain)
-      .map(({ keeper }) => [keeper, keeper.watchChanges()] as const);
-    this.#noteChanges = () => {
-      for (const [keeper, hasChanged] of watches) if (hasChanged()) this.used(keeper, 'write');
-    };
+    this.#changes = new Map(
+      ties.filter(({ isCertain }) => !isCertain).map(({ keeper }) => [keeper, keeper.watchChanges()]),
+    );
     this.#snapshotCheck?.throwIfRefused();
   }
 
@@ -141,7 +138,12 @@ export class Keeping implements KeeperUser {
    * @throws LockOptionsError if the work has depended on an old snapshot, even if it has caught that error
    */
   checkWork(): void {
-    this.#noteChanges?.();
+    this.#changes?.forEach((readChanges, keeper) => {
+      const use = readChanges();
+      if (use === 'written') this.used(keeper, 'write');
+      // A doubt is enough to keep the key, but not to refuse the work.
+      else if (use === 'unknown') this.#ownUse!.note(keeper, 'write');
+    });
     this.#snapshotCheck?.throwIfRefused();
   }
 

@@ -182,9 +182,8 @@ export class KeptKeys {
     const { context } = this;
     const { lock } = markers[0]!;
     const holder = this.#keys.get(lock.key)?.lock ?? lock;
-    const hasRunOut = holder.loss?.reason === 'max-hold' || holder.loss?.reason === 'expired';
     // A keeper that awaits the release fails with that loss, so its work doesn't count.
-    if (hasRunOut && !this.keeper.awaitsRelease) {
+    if (holder.loss && !this.keeper.awaitsRelease) {
       const saved = this.#release(holder).then(() => saveUnderNewLock(context, markers, onRepeat));
       context.shutdown.waitFor(saved);
       await saved;

@@ -1,5 +1,5 @@
 import type { Tie } from '../units/tie.js';
-import type { Access, Keeper } from './keeper.js';
+import { isWrite, type Access, type Keeper } from './keeper.js';
 
 /** What the work of one call has done with its keepers. The async context of a statement shows whose it is. */
 export class OwnUse {
@@ -8,7 +8,7 @@ export class OwnUse {
 
   note(keeper: Keeper, access: Access): void {
     this.#used.add(keeper);
-    if (access === 'write' || access === 'blind write') this.#written.add(keeper);
+    if (isWrite(access)) this.#written.add(keeper);
   }
 
   hasUsed(keeper: Keeper): boolean {

@@ -65,7 +65,7 @@ export class PendingMarker {
 }
 
 /**
- * Saves markers whose common key was freed after their work had ended, and before its commit. It takes that key again,
+ * Saves markers whose common key was lost after their work had ended, and before its commit. It takes that key again,
  * but doesn't let the commit wait for it. Never rejects.
  */
 export async function saveUnderNewLock(
@@ -75,7 +75,7 @@ export async function saveUnderNewLock(
 ): Promise<void> {
   const { lock, settings } = markers[0]!;
   const outcome = await context.acquirer.attempt([lock.key], { ...settings, ...ONLY_FOR_MARKERS });
-  if (isFailedAttempt(outcome)) return context.warnings.notMarkedAfterExpiry(lock, outcome.error(0));
+  if (isFailedAttempt(outcome)) return context.warnings.notMarkedAfterLoss(lock, outcome.error(0));
   await Promise.all(markers.map((marker) => marker.save(context, outcome, onRepeat)));
   await outcome.release();
 }

@@ -1,6 +1,6 @@
 import { LockOptionsError } from '../../common/errors.js';
 import type { Tie } from '../units/tie.js';
-import type { Access, Keeper } from './keeper.js';
+import { isWrite, type Access, type Keeper } from './keeper.js';
 
 const OLD_SNAPSHOT =
   'that transaction reads from a snapshot, as under `REPEATABLE READ`, under `SERIALIZABLE` of PostgreSQL, and on MongoDB, so it can miss what the last holder has saved. ' +
@@ -36,7 +36,7 @@ export class SnapshotCheck {
     const tie = this.#ties.get(keeper);
     if (!tie || access === 'none') return;
     if (access === 'read') this.#readIn.add(keeper);
-    const writesAfterRead = (access === 'write' || access === 'blind write') && this.#readIn.has(keeper);
+    const writesAfterRead = isWrite(access) && this.#readIn.has(keeper);
     // A method that is a part of the transaction can also return what it has read, for its caller to write.
     if (!writesAfterRead && (!tie.isCertain || access === 'blind write')) return;
     this.#dependsOn.add(keeper);

@@ -15,7 +15,7 @@ interface Found {
   readonly given: readonly ObservedKeeper[];
   readonly inEvents: readonly ObservedKeeper[];
   readonly ofSender: readonly ObservedKeeper[];
-  /** The units that have begun a keeper, and can be waiting for the call. */
+  /** The units that have begun an open keeper, and can be waiting for the call. */
   readonly begun: readonly Pick<Unit, 'keeper' | 'keepsOnlyWrites' | 'runner'>[];
 }
 
@@ -87,7 +87,7 @@ export class Surroundings {
       ofSender: this.#findKeepersOfSender(),
       // A unit drops these at its end.
       begun: awaiting.flatMap(({ keeper, keepsOnlyWrites, runner }) =>
-        keeper ? [{ keeper, keepsOnlyWrites, runner }] : [],
+        keeper && isOpen(keeper) ? [{ keeper, keepsOnlyWrites, runner }] : [],
       ),
     });
   }

@@ -93,9 +93,16 @@ describe.each(allIfThorough(['versions/current', 'versions/previous', 'latest'])
         }
 
         if (library === 'MikroORM') {
-          it.each(['nothing', 'a property', 'a new entity', 'a removal', 'a collection'] as const)(
-            'keeps the marker of a listener only if that has changed something: %s',
-            async (change) => expect(await programs('changeInListener', form, change)).toBe(change === 'nothing'),
+          it.each([
+            'nothing',
+            'a property',
+            'a new entity',
+            'a new entity that the sender flushes',
+            'a relation without an id',
+            'a removal',
+            'a collection',
+          ] as const)('keeps the marker of a listener only if that has changed something: %s', async (change) =>
+            expect(await programs('changeInListener', form, change)).toBe(change === 'nothing'),
           );
         }
       });
@@ -107,12 +114,36 @@ describe.each(allIfThorough(['versions/current', 'versions/previous', 'latest'])
         });
       }
 
+      if (library === 'Sequelize') {
+        it('keeps the marker of a listener that only adds a hook for its commit', async () => {
+          expect(await programs('sendAfterCommit', 'managed')).toBe(1);
+        });
+      }
+
       if (library === 'Mongoose') {
         it('counts as committed if the driver repeats its commit', async () => {
           expect(await programs('deliverWithRepeatedCommit', 'withTransaction')).toBe(1);
         });
       }
     });
+
+    const MOCKED = {
+      Prisma: '$transaction',
+      'Prisma 8': 'transaction',
+      Sequelize: 'transaction',
+      'postgres.js': 'begin',
+    };
+
+    describe.each(Object.entries(MOCKED).filter(([library]) => libraries.includes(library)))(
+      'a mock of %s',
+      (library, name) => {
+        describe.each(['the database', 'an empty object', 'nothing'] as const)('that passes %s', (given) => {
+          connect(library, () => postgres.server.url);
+
+          it('still runs its callback', async () => expect(await programs('useMock', name, given)).toBe('ran'));
+        });
+      },
+    );
 
     describe.each(allIfThorough(['PostgreSQL', 'MySQL']))('under the snapshot of %s', (server) => {
       const supported = libraries.filter((each) => server !== 'MySQL' || !/Prisma 8|postgres|Mongoose/.test(each));

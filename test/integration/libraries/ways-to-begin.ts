@@ -1,5 +1,6 @@
 /** Runs in a process of its own, because Jest can't load all these libraries. */
 import 'reflect-metadata';
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { createRequire } from 'node:module';
 import { setImmediate } from 'node:timers/promises';
 import { Module } from '@nestjs/common';
@@ -229,6 +230,12 @@ const CHANGES = {
   'a property': async (_em: any, account: any) => void account.balance++,
   'a new entity': async (em: any, account: any) =>
     void em.create((client as any).Item, { id: 9, price: 1, deleted: false, account }),
+  'a new entity that the sender flushes': async (em: any, account: any, flushAsSender: Work) => {
+    em.create((client as any).Item, { id: 9, price: 1, deleted: false, account });
+    await flushAsSender();
+  },
+  'a relation without an id': async (em: any, account: any) =>
+    void (account.items[0].account = em.create((client as any).Account, {}, { partial: true, persist: false })),
   'a removal': async (em: any, account: any) => void em.remove(account),
   'a collection': async (_em: any, account: any) => void account.items.removeAll(),
 };
@@ -239,10 +246,45 @@ export function changeInListener(form: string, change: keyof typeof CHANGES): Pr
     const send = async (em: any): Promise<void> => {
       const account = await em.findOneOrFail((client as any).Account, 1, { populate: ['items'] });
       account.name = 'changed by the sender';
-      await new HandlerUnit([]).run(() => locks.withLock('wallet', ONCE, () => CHANGES[change](em, account)));
+      const flushAsSender = AsyncLocalStorage.bind(() => em.flush());
+      const work = (): Promise<void> => CHANGES[change](em, account, flushAsSender);
+      await new HandlerUnit([]).run(() => locks.withLock('wallet', ONCE, work));
       throw ROLLBACK;
     };
     await inTransaction(send).catch(ignoreRollback);
     return locks.isDone('wallet', 'deposit');
+  });
+}
+
+/** A test has replaced the method that begins a transaction. Returns what its callback returns. */
+export async function useMock(name: string, given: 'the database' | 'an empty object' | 'nothing'): Promise<unknown> {
+  const tx = { 'the database': client.root, 'an empty object': {}, nothing: undefined }[given];
+  client.root[name] = (work: (tx: unknown) => unknown) => work(tx);
+  const root = {
+    module: AppModule,
+    imports: [DistributedLockModule.forRoot({ store: new MemoryStore() })],
+    providers: [{ provide: 'db', useValue: client.root }],
+  };
+  const app = await NestFactory.createApplicationContext(root, { logger: false });
+  try {
+    return await client.root[name](() => 'ran');
+  } finally {
+    await app.close();
+  }
+}
+
+/** A listener with `once` only adds a hook to the transaction of Sequelize. Returns how often that has run. */
+export function sendAfterCommit(form: string): Promise<number> {
+  return run(form, async (_, locks) => {
+    let emails = 0;
+    for (const fails of [true, false, false]) {
+      const send = async (transaction: any): Promise<void> => {
+        const addHook = (): void => void transaction.afterCommit(() => emails++);
+        await new HandlerUnit([{ transaction }]).run(() => locks.withLock('wallet', ONCE, addHook));
+        if (fails) throw ROLLBACK;
+      };
+      await inTransaction(send).catch(ignoreRollback);
+    }
+    return emails;
   });
 }

@@ -250,8 +250,18 @@ describe('A key that a transaction keeps', () => {
       const other = await locks.acquire('a');
       await tx.commit();
       expect([other.held, await locks.isDone('a', 'pay')]).toEqual([true, false]);
-      expect(warnings.at(-1)).toMatch(/"a" expired before the commit.*was busy.*can run again/);
+      expect(warnings.at(-1)).toMatch(/"a" ended before the commit.*was busy.*can run again/);
     });
+  });
+
+  it('is taken again for its marker if a shutdown has ended it, and the store is still open', async () => {
+    const { call, locks, runtime, tx } = start();
+    await call(tx, 'a', once('pay'));
+    void locks.context.shutdown.begin(1000);
+    await runtime.advance(2000);
+    expect(await locks.isLocked('a')).toBe(false);
+    await tx.commit();
+    expect([await locks.isDone('a', 'pay'), await locks.isLocked('a')]).toEqual([true, false]);
   });
 
   it('ends with the shutdown if the transaction never does', async () => {

@@ -97,6 +97,19 @@ describe('A transaction without a callback', () => {
     expect(await runInUnit({ isOpen: false }, () => Promise.all([run(), run(), run()]))).toEqual([1, 1, 1]);
   });
 
+  it('does not hide the transaction around it after its end', async () => {
+    const { locks, tx } = start();
+    const add = () => locks.withLock('wallet', () => tx.query(WRITE).then(() => 'ran'));
+    const second = provided(tx, async () => {
+      await add();
+      const inner = new FakeTransaction();
+      await begin(inner);
+      await inner.commit();
+      return add();
+    });
+    expect(await second).toBe('ran');
+  });
+
   it('leaves no unit behind if its object begins the next one', async () => {
     const tx = new FakeTransaction();
     const count = await runInUnit({ isOpen: false }, async () => {
