@@ -6,8 +6,8 @@ type Keys = readonly [string, ...string[]];
 /**
  * The keys of a call whose template has encoded a value. The call locks both spellings, as one lock on several keys.
  *
- * It asks for the plain keys first. So all calls wait in the queue of those, and only instances of 0.10.0 compete for an
- * encoded key.
+ * It asks for the plain keys first. So all calls wait in the queue of those, and only code that writes an encoded
+ * key by hand competes for that.
  */
 export interface KeySpellings {
   /** As code writes them by hand. Different values can give the same plain key, which only makes their calls take turns. */

@@ -218,7 +218,7 @@ function mergeTimes(copies: readonly TimeEntry[], hasChangingKey: boolean | unde
     .sort((one, other) => one.time - other.time || one.at - other.at || compareFields(one, other));
 }
 
-/** An instance that has not seen the loss of data, or a release that does not know the flag, can call the run lost. */
+/** An instance that has not seen the loss of data can call the run lost. */
 function withDoubtOfCopies<Run extends TimeEntry | RequestedRun>(run: Run, copies: readonly Run[]): Run {
   const isInDoubt = copies.some(
     (copy) => 'isInDoubt' in copy && copy.isInDoubt && 'token' in run && copy.token === run.token,

@@ -6,7 +6,7 @@ import { parseArray } from './record-format.js';
 /*
  * The history keeps the last failures, but a report shows the oldest open one. So the errors of open runs are copied to
  * the log `<record id> errors`. An entry is a JSON array of items, and an item is `[time, startedAt, message]`. No run
- * reads or writes this log, and releases up to 0.10.0 ignore it.
+ * reads or writes this log.
  */
 
 export interface KeptError {

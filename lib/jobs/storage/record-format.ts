@@ -1,5 +1,5 @@
 import type { JobLabel } from '../job-identity.js';
-import { isJobKind, JOB_KINDS, type JobKind } from '../job-kind.js';
+import { isJobKind, type JobKind } from '../job-kind.js';
 import {
   OBSTACLE_REASONS,
   REQUEST_STATES,
@@ -111,7 +111,7 @@ const ITEMS = {
     isResolved: isFlag,
   } satisfies Fields<AbandonedRun>,
   request: REQUEST,
-  // 0.10.0 would start a waiting request of a loop again and again, because it can't end it.
+  // 0.11.0 stores the waiting request of a loop under this name, so it is read but not written.
   loopRequest: REQUEST,
   series: {
     first: isTime,
@@ -209,8 +209,6 @@ export function ifShort(text: string | undefined): string | undefined {
 export function encodeRecord(record: JobRecord): string[] {
   const { label, times, decision, pause, requests = [], obstacle, success, durations, schedules } = record;
   const { keptFrom = 0, spans = [], severalKeysUntil } = record.outcomes ?? {};
-  const typeOf = ({ state }: RequestedRun): ItemType =>
-    state === 'waiting' && JOB_KINDS[label.kind].isLoop ? 'loopRequest' : 'request';
   const items = [
     encodeItem('job', { ...label, key: ifShort(label.key) } satisfies JobLabel),
     ...times
@@ -222,7 +220,7 @@ export function encodeRecord(record: JobRecord): string[] {
     ...(keptFrom > 0 || severalKeysUntil ? [encodeItem('kept', { keptFrom, severalKeysUntil })] : []),
     ...(decision ? [encodeItem('decision', decision)] : []),
     ...(pause ? [encodeItem('pause', pause)] : []),
-    ...requests.map((request) => encodeItem(typeOf(request), { ...request, key: ifShort(request.key) })),
+    ...requests.map((request) => encodeItem('request', { ...request, key: ifShort(request.key) })),
     ...(obstacle ? [encodeItem('obstacle', obstacle)] : []),
     ...(success ? [encodeItem('success', success)] : []),
     ...(durations ? [encodeItem('durations', durations)] : []),

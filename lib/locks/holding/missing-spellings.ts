@@ -9,7 +9,7 @@ const heldInside = new WeakMap<HeldLock, Map<string, HeldLock>>();
 
 /**
  * The other spelling of the keys, for a template that re-enters a lock on only one of them. Code by hand locks only the
- * plain keys, and an instance of 0.10.0 only the encoded ones. Calls inside of this one share them.
+ * spelling that it has written. Calls inside of this one share them.
  */
 export class MissingSpellings {
   readonly #releases: (() => Promise<unknown>)[] = [];

@@ -105,10 +105,9 @@ describe.each([ArchivingStore, MemoryStore])('A rolling deploy of jobs in simula
   });
 
   it.each([
-    { kind: 'job', start: startJob, run: [0], counts: [3] },
-    // The last release drops a waiting request of a loop if it rewrites the record first.
-    { kind: 'loop', start: startLoop, run: ['a', 'b'], counts: [2, 3] },
-  ])('runs a $kind by hand once beside the last release, also in a pause', async ({ start, run, counts }) => {
+    { kind: 'job', start: startJob, run: [0] },
+    { kind: 'loop', start: startLoop, run: ['a', 'b'] },
+  ])('runs a $kind by hand once beside the last release, also in a pause', async ({ start, run }) => {
     await start('old', { schedule: MONTHLY });
     await start('new', { schedule: MONTHLY });
     await pass(MINUTE_MS);
@@ -120,17 +119,17 @@ describe.each([ArchivingStore, MemoryStore])('A rolling deploy of jobs in simula
     await operator('old').resumeJob(JOB);
     await pass(3 * MINUTE_MS);
     await expectNothingOpen();
-    expect(counts.map((count) => Array.from({ length: count }, () => run).flat())).toContainEqual(started);
+    expect(started).toEqual([...run, ...run, ...run]);
     expect(world.lines).toEqual([]);
   });
 
-  it('does not let the last release start a loop that is asked for by hand', async () => {
-    await startLoop('old', { schedule: MONTHLY });
+  it.each(DIRECTIONS)('lets a loop of %s start by hand if %s asks for that', async (from, to) => {
+    await startLoop(from, { schedule: MONTHLY });
     await pass(MINUTE_MS);
     ticks = 0;
-    await operator('new').runJob(JOB);
+    await operator(to).runJob(JOB);
     await pass(3 * MINUTE_MS);
-    expect([ticks, started]).toEqual([0, ['a', 'b']]);
+    expect([ticks, started]).toEqual([1, ['a', 'b', 'a', 'b']]);
   });
 
   it('knows each completed time and the failed one if the versions take turns', async () => {

@@ -94,51 +94,21 @@ describe('The pause after a restart of one Redis', () => {
     },
   );
 
-  it.each([
-    [{}, false],
-    [{ quarantine: 0 }, false],
-    [{}, true],
-  ])(
-    'stays for an old instance whose traces a flush has deleted: %j (its scripts too: %s)',
-    async (options, dropsScripts) => {
-      const own = await rollCall.startRedis();
-      const proxy = await rollCall.startProxy(own);
-      await openOld(proxy.url(), options);
-      await on(own, (redis) => redis.flushall());
-      if (dropsScripts) await on(own, (redis) => redis.script('FLUSH'));
-      const instance = await rollCall.open(own.url);
-      await rollCall.settle();
-      proxy.cut();
-      await own.restart();
-      await rollCall.expectFullPause(instance);
-    },
-  );
-
-  it('ends early after an upgrade, also if an instance without `allUpgraded` joins, as the command line does', async () => {
+  it.each(DIRECTIONS)('ends early after a deploy from %s to %s, and the locks of both continue', async (from, to) => {
     const own = await rollCall.startRedis();
-    await (await openOld(own.url)).store.close();
-    await on(own, (redis) => redis.flushall());
-    const instance = await rollCall.open(own.url, { allUpgraded: true });
-    await rollCall.open(own.url);
+    const instances = [];
+    for (const name of [from, to]) {
+      const instance = await rollCall.open(own.url, {}, CONNECTIONS[name].connectRedis);
+      await instance.store.acquire(name, 'holder', rollCall.TTL_MS);
+      instances.push(instance);
+    }
     await rollCall.settle();
     await own.restart();
-    await rollCall.expectEarlyEnd(instance);
-  });
-
-  it('stays on data of the last release until an instance has `allUpgraded`, and again after a rollback', async () => {
-    const own = await rollCall.startRedis();
-    await (await openOld(own.url)).store.close();
-    const instance = await rollCall.open(own.url);
-    await own.restart();
-    await rollCall.expectFullPause(instance);
-    expect(instance.log).toContainEqual(expect.stringContaining('start one with `allUpgraded: true`'));
-
-    await rollCall.open(own.url, { allUpgraded: true });
-    await rollCall.expectEarlyEnd(instance);
-
-    await (await openOld(own.url)).store.close();
-    await rollCall.settle();
-    await own.restart();
-    await rollCall.expectFullPause(instance);
+    for (const instance of instances) {
+      await rollCall.expectEarlyEnd(instance);
+      expect([await instance.ask(from), await instance.ask(to)]).toEqual(['busy', 'busy']);
+    }
+    // The last release sets this flag if it takes an instance for one without a roll call.
+    expect(await on(own, (redis) => redis.get('lock:roster'))).not.toContain('"hasOldRelease":true');
   });
 });

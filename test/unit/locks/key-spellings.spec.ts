@@ -62,7 +62,7 @@ function setUp(wrap?: (memory: MemoryStore) => LockStore) {
   return { ...world, call, book, hold, heldKeys };
 }
 
-// An instance of 0.10.0 locks the encoded key for the same call.
+// Code by hand can lock either spelling.
 describe.each([PLAIN, ENCODED])('A template that encodes a value, beside a lock on %s,', (key) => {
   it.each<[WithLockDecoratorOptions, object]>([
     [{}, {}],

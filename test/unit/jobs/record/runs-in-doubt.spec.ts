@@ -31,14 +31,6 @@ const inBothOrders = (one: JobRecord, other: JobRecord) => [
   merge(other, decodeRecord(encodeRecord(one)), NOW),
 ];
 
-/** 0.10.0 drops the fields that it does not know. */
-function asRewrittenByLastRelease(job: JobRecord): JobRecord {
-  const knownLengths: Record<string, number> = { time: 20, request: 9, span: 9 };
-  const items = encodeRecord(job).flatMap((each) => JSON.parse(each) as [string, ...unknown[]][]);
-  const known = items.map((item) => item.slice(0, knownLengths[item[0]]));
-  return merge(failed, decodeRecord([JSON.stringify(known)]), NOW);
-}
-
 describe.each([
   ['in its entry', retryInEntry],
   ['on request', retryOnRequest],
@@ -58,10 +50,10 @@ describe.each([
         expect(answersOf(job)).toEqual(['unknown', 'unknown']);
   });
 
-  it('stays unknown if 0.10.0 rewrites the record, or is the first to find the key free', () => {
-    const rewritten = asRewrittenByLastRelease(doubted);
+  it('stays unknown if an instance that has not seen the loss is the first to find the key free', () => {
+    const lost = retry(failed, 'lost', 2);
     const running = retry(failed, 'running', 2, true);
-    for (const job of [...inBothOrders(doubted, rewritten), ...inBothOrders(running, rewritten)])
+    for (const job of [...inBothOrders(doubted, lost), ...inBothOrders(running, lost)])
       expect(answersOf(withoutRuns(job))).toEqual(['unknown', 'unknown']);
   });
 
