@@ -70,11 +70,6 @@ export interface DistributedLockModuleOptions {
    */
   readonly quarantine?: Duration;
   /**
-   * Says that no instance of version 0.10.0 or earlier uses this Redis any more. Until then, the pause after a restart
-   * never ends early on data that such a version has used. Set it in the deploy after your upgrade. Default: false.
-   */
-  readonly allUpgraded?: boolean;
-  /**
    * Accepts a Redis that deletes keys when its memory is full. A key can then have two holders, and completed work can
    * run again. Default: false, so such a server is refused.
    */
@@ -108,7 +103,7 @@ export interface DistributedLockModuleOptions {
 /** Stores the locks if neither `nodes` nor `store` is given. */
 export const DEFAULT_REDIS_URL = 'redis://localhost:6379';
 const MODULE_OPTIONS = [
-  ...['nodes', 'store', 'fallback', 'failover', 'namespace', 'allowEviction', 'allUpgraded'],
+  ...['nodes', 'store', 'fallback', 'failover', 'namespace', 'allowEviction'],
   ...['defaults', 'nodeTimeout', 'quarantine', 'replicas', 'shutdownTimeout', 'leaderElections', 'telemetry'],
 ];
 /** Other modules take their connection to Redis under these names. */
@@ -139,10 +134,7 @@ export interface LockModuleSettings {
   readonly defaults: LockDefaults;
   readonly ttlMs: number;
   /** Only those that are given, because the store has their defaults. */
-  readonly redis: Pick<
-    DistributedLockModuleOptions,
-    'nodeTimeout' | 'quarantine' | 'replicas' | 'allowEviction' | 'allUpgraded'
-  >;
+  readonly redis: Pick<DistributedLockModuleOptions, 'nodeTimeout' | 'quarantine' | 'replicas' | 'allowEviction'>;
   readonly shutdownTimeoutMs: number | undefined;
   readonly leaderElections: boolean;
   readonly telemetry: boolean;
@@ -162,19 +154,12 @@ export function toSettings(options: DistributedLockModuleOptions | undefined): L
     if (!MODULE_OPTIONS.includes(name)) throw new LockOptionsError('module option', name, adviseOnUnknown(name));
   }
   const { nodes = [DEFAULT_REDIS_URL], store, fallback, namespace, nodeTimeout, quarantine, replicas } = options;
-  const {
-    defaults = {},
-    shutdownTimeout,
-    leaderElections = true,
-    telemetry = false,
-    allowEviction,
-    allUpgraded,
-  } = options;
-  for (const [name, value] of Object.entries({ leaderElections, telemetry, allowEviction, allUpgraded })) {
+  const { defaults = {}, shutdownTimeout, leaderElections = true, telemetry = false, allowEviction } = options;
+  for (const [name, value] of Object.entries({ leaderElections, telemetry, allowEviction })) {
     if (value !== undefined && typeof value !== 'boolean')
       throw new LockOptionsError(name, value, 'give true or false.');
   }
-  const redis = withoutUndefined({ nodeTimeout, quarantine, replicas, allUpgraded, allowEviction });
+  const redis = withoutUndefined({ nodeTimeout, quarantine, replicas, allowEviction });
   if (nodeTimeout !== undefined) toMs('nodeTimeout', nodeTimeout, 1);
   if (quarantine !== undefined) toMs('quarantine', quarantine);
   checkReplicas(replicas);

@@ -26,8 +26,6 @@ export interface NestjsLocksStoreOptions {
   readonly quarantine?: Duration;
   /** Accepts a Redis that deletes keys when its memory is full, which can give a key two holders. Default: false. */
   readonly allowEviction?: boolean;
-  /** Says that no instance of version 0.10.0 or earlier uses this Redis any more, as in `forRoot()`. Default: false. */
-  readonly allUpgraded?: boolean;
 }
 
 /** The class `LocksStorage` of `@nestjs/locks`. This package does not import it. */
@@ -44,7 +42,7 @@ export interface NestjsLocksStoreAsyncOptions extends Pick<FactoryProvider, 'inj
 }
 
 const STORE = Symbol('nestjs-fenced-lock: store for @nestjs/locks');
-const OPTIONS = ['nodes', 'namespace', 'nodeTimeout', 'quarantine', 'allowEviction', 'allUpgraded'];
+const OPTIONS = ['nodes', 'namespace', 'nodeTimeout', 'quarantine', 'allowEviction'];
 
 const logger = new Logger('NestjsLocksStoreModule');
 
@@ -111,13 +109,13 @@ function openStore(options: NestjsLocksStoreOptions): Promise<LockStore> {
     const remedy = `known are ${OPTIONS.join(', ')}. PostgreSQL is not supported, because @nestjs/locks would notice a lost connection too late.`;
     throw new LockOptionsError('option of NestjsLocksStoreModule', name, remedy);
   }
-  const { nodes, namespace, nodeTimeout, quarantine, allowEviction, allUpgraded } = options;
+  const { nodes, namespace, nodeTimeout, quarantine, allowEviction } = options;
   if (namespace !== undefined) checkNamespace(namespace);
   return connectRedis({
     nodes,
     namespace,
     ttlMs: toDefaultSettings({}).ttlMs,
     log: toSafeLog((message: string) => logger.warn(message)),
-    ...withoutUndefined({ nodeTimeout, quarantine, allowEviction, allUpgraded }),
+    ...withoutUndefined({ nodeTimeout, quarantine, allowEviction }),
   });
 }

@@ -9,7 +9,7 @@ import { markerName, originName } from './key-names.js';
 import { asksForGrant, missesLock, reliesOnData } from './lock-node.js';
 import type { NodeReply, NodeRequest, RenewalBatch } from './lock-node.js';
 import { classify } from './node-errors.js';
-import type { Outlook, QuarantineLog } from './quarantine-log.js';
+import type { QuarantineLog } from './quarantine-log.js';
 import { compareOrigin, type QuarantineRules } from './quarantine-lua.js';
 import { toText, unexpectedReply } from './reply-parser.js';
 
@@ -22,7 +22,7 @@ export interface WitnessSettings extends QuarantineRules {
   readonly clock: Clock;
   readonly log: QuarantineLog;
   /** Only for a single Redis, and a store that takes locks. It takes part even if its own `quarantineMs` is 0. */
-  readonly rollCall?: { readonly id: string; readonly allUpgraded: boolean } | undefined;
+  readonly rollCall?: { readonly id: string } | undefined;
 }
 
 export interface WitnessListener {
@@ -49,10 +49,10 @@ interface Sighting {
 
 /**
  * Why the server is compared.
- * - `routine`, `check-in`: only for the roster, on a connection that has been compared. `routine` follows no event.
+ * - `check-in`: only for the roster, on a connection that has been compared.
  * - `guarded`: a `fallback` keeps a new server process from deciding.
  */
-type Occasion = 'routine' | 'check-in' | 'doubt' | 'guarded';
+type Occasion = 'check-in' | 'doubt' | 'guarded';
 
 /** A reply, and the script that has returned it. */
 export interface Arrival {
@@ -105,7 +105,7 @@ export class DataWitness {
   ) {
     const { root, quarantineMs, clock, rollCall } = settings;
     this.#script = compareOrigin(settings, rollCall && CHECK_IN);
-    this.#timer = new DeadlineTimer({ clock, timers }, () => this.#checkIn(this.#isPaused ? 'check-in' : 'routine'));
+    this.#timer = new DeadlineTimer({ clock, timers }, () => this.#checkIn());
     this.rollCall =
       rollCall &&
       new RollCall(
@@ -113,7 +113,7 @@ export class DataWitness {
         { ...rollCall, root, quarantineMs, clock },
         {
           hasFallback: () => listener.hasFallback(),
-          checkInIsDue: () => this.#checkIn('check-in'),
+          checkInIsDue: () => this.#checkIn(),
           // Nobody would report the end of that pause.
           writeBack: async () => this.#isClosed || listener.writeBack(),
         },
@@ -231,9 +231,9 @@ export class DataWitness {
   }
 
   /** Without a connection, the next one checks in. */
-  #checkIn(occasion: Occasion): void {
+  #checkIn(): void {
     if (this.#running) this.#isCheckInDue = true;
-    else if (this.client.status === 'ready' && !this.#isClosed) this.#start(occasion);
+    else if (this.client.status === 'ready' && !this.#isClosed) this.#start('check-in');
   }
 
   #start(occasion: Occasion): void {
@@ -258,7 +258,7 @@ export class DataWitness {
   #scheduleNext(): void {
     this.#timer.cancel();
     if (this.#isClosed) return;
-    if (this.#isCheckInDue) return this.#checkIn('check-in');
+    if (this.#isCheckInDue) return this.#checkIn();
     const now = this.settings.clock.monotonic();
     if (this.rollCall) this.#timer.schedule(now + CHECK_IN_INTERVAL_MS);
     if (!this.#isPaused) return;
@@ -270,13 +270,13 @@ export class DataWitness {
   async #compare(occasion: Occasion): Promise<void> {
     const { client, settings, rollCall } = this;
     const [earlier, knownOrigin] = [this.#durability, this.#known?.origin];
-    const isCheckIn = occasion === 'routine' || occasion === 'check-in';
+    const isCheckIn = occasion === 'check-in';
     // The earlier process must have saved each write, and the present one must have loaded the same files.
     const hasEachWrite = !isCheckIn && earlier !== undefined && (await readDurability(client)) === earlier;
     const isGuarded = occasion === 'guarded';
     const survives = [isGuarded || settings.waitsForReplicas, isGuarded || hasEachWrite].map(String);
     const keys = [markerName(settings.root), originName(settings.root), ...(rollCall?.keys ?? [])];
-    const checkIn = rollCall?.beginCheckIn(occasion === 'routine');
+    const checkIn = rollCall?.beginCheckIn();
     const args = [this.#known?.origin ?? '', ...survives, ...(checkIn ? [JSON.stringify(checkIn.argument)] : [])];
     const sighting = toSighting(await client.eval(this.#script, keys.length, ...keys, ...args));
     const { origin, roster } = sighting;
@@ -304,16 +304,11 @@ export class DataWitness {
     this.#isPaused = remainingMs > 0;
     if (loss) {
       this.#lossReportedAt = clock.monotonic();
-      log.lost(name, loss, remainingMs, this.listener.hasFallback(), this.#outlook);
+      log.lost(name, loss, remainingMs, this.listener.hasFallback(), this.rollCall?.mayEndEarly);
     } else if (remainingMs > 0 && present.marker !== known?.marker) log.found(name, remainingMs);
     if (!wasPaused || this.#isPaused) return;
     log.ended(name);
     this.listener.pauseEnded();
-  }
-
-  get #outlook(): Outlook {
-    if (this.rollCall?.mayEndEarly) return 'early end';
-    return this.rollCall?.hasOldRelease && !this.listener.hasFallback() ? 'old release' : undefined;
   }
 }
 

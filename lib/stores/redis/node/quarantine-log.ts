@@ -3,15 +3,6 @@ import { formatDuration } from '../../../common/format-duration.js';
 import type { Clock } from '../../../common/runtime.js';
 import { describeDataLoss } from '../../support/data-loss.js';
 
-/** What a roll call can do about a pause. */
-export type Outlook = 'early end' | 'old release' | undefined;
-
-const OUTLOOKS = {
-  'early end': ' The pause ends sooner if all instances reclaim their locks.',
-  'old release':
-    ' The pause could end sooner, but version 0.10.0 or earlier may have used this Redis. Once no such instance runs any more, start one with `allUpgraded: true`.',
-};
-
 /** Logs the quarantines of the nodes of one store. Those that are found at startup share one line. */
 export class QuarantineLog {
   /** When the quarantine of each node ends, on the monotonic clock. Undefined after the startup. */
@@ -35,9 +26,9 @@ export class QuarantineLog {
     loss: 'all data' | 'latest writes',
     remainingMs: number,
     hasFallback: boolean,
-    outlook?: Outlook,
+    mayEndEarly = false,
   ): void {
-    const remark = outlook ? OUTLOOKS[outlook] : '';
+    const remark = mayEndEarly ? ' The pause ends sooner if all instances reclaim their locks.' : '';
     const pause = remainingMs > 0 ? ` ${this.#describePause('It grants', remainingMs)}${remark}` : '';
     const subject = `Redis node ${node}`;
     if (loss === 'latest writes')

@@ -18,7 +18,7 @@ export interface MissingPermissions {
 
 /**
  * Runs all commands of the lock scripts on keys that don't exist. Redis still refuses what the user may not do. The
- * message is not empty, because that shows a release without a roll call.
+ * message is not empty, because 0.11.0 would take its sender for a release without a roll call.
  * For a server of a Cluster, the keys are arguments, because it may not have their slot. They must
  * share a slot even then: after a command across slots in a script, Valkey 9 fails the scripts of all clients.
  */

@@ -2,7 +2,7 @@ import { elapsed, monotonicEnd, now, validityMs, type Timestamp } from '../../..
 import { FailureError, type Failure } from '../../../common/failure.js';
 import type { Clock } from '../../../common/runtime.js';
 import { TICKET_INFIX } from '../../support/owner.js';
-import { fenceName, handOffRoot, lockName, markerName, protocolName, rosterName } from '../node/key-names.js';
+import { fenceName, lockName, markerName, rosterName } from '../node/key-names.js';
 import { isFromHolder, type NodeReply, type NodeRequest, type RenewalBatch } from '../node/lock-node.js';
 import { FENCE_RETENTION_MS } from '../node/lua.js';
 import { toReleasedValue, toText, unexpectedReply } from '../node/reply-parser.js';
@@ -12,7 +12,6 @@ import { Grants, isReleased, type Grant } from './grants.js';
 import {
   JOINED,
   LEAVE,
-  OLD_PROTOCOL_SCRIPT,
   PUBLISH,
   RECLAIM,
   RELEASED,
@@ -27,8 +26,6 @@ export interface RollCallSettings {
   readonly id: string;
   readonly root: string;
   readonly quarantineMs: number;
-  /** The option of that name. */
-  readonly allUpgraded: boolean;
   readonly clock: Clock;
 }
 
@@ -103,27 +100,18 @@ export class RollCall {
 
   /** The keys that a comparison needs for the check-in. */
   get keys(): string[] {
-    return [rosterName(this.settings.root), protocolName(this.settings.root)];
+    return [rosterName(this.settings.root)];
   }
 
   get mayEndEarly(): boolean {
     return this.#copy?.roster.mayEndEarly === true;
   }
 
-  get hasOldRelease(): boolean {
-    return this.#copy?.roster.hasOldRelease === true;
-  }
-
   listen(subscriptions: Pick<Subscriptions, 'prefix' | 'subscribe' | 'hasSubscription' | 'isConfirmed'>): void {
-    const { root } = this.settings;
-    const [roster, probes] = [subscriptions.prefix + rosterName(root), subscriptions.prefix + handOffRoot(root)];
+    const roster = subscriptions.prefix + rosterName(this.settings.root);
     if (subscriptions.hasSubscription(roster)) return;
-    this.#isListening = () => subscriptions.isConfirmed(roster) && subscriptions.isConfirmed(probes);
+    this.#isListening = () => subscriptions.isConfirmed(roster);
     subscriptions.subscribe(roster, (message) => this.#onMessage(message));
-    // Releases up to 0.10.0 check their permissions with an empty message, right after they have left their trace.
-    subscriptions.subscribe(probes, (message) => {
-      if (!message) this.#onMessage(message === '' ? JOINED + UNKNOWN : undefined);
-    });
   }
 
   stamp(): Stamp {
@@ -144,11 +132,9 @@ export class RollCall {
     return true;
   }
 
-  /** @param isRoutine whether only the time has caused it */
-  beginCheckIn(isRoutine: boolean): SentCheckIn {
-    const { id, quarantineMs, allUpgraded, clock } = this.settings;
+  beginCheckIn(): SentCheckIn {
+    const { id, quarantineMs, clock } = this.settings;
     const copy = this.#copy;
-    if (this.#mayMissOldRelease) this.#restoreTrace();
     const at = now(clock);
     // The entry never gets shorter, because a lock that it covers may still be held.
     const leftMs = copy ? monotonicEnd(copy.sent.at, copy.sent.argument.lifetimeMs, at) - at.monotonic : 0;
@@ -158,10 +144,7 @@ export class RollCall {
       lifetimeMs: Math.ceil(Math.max(leftMs, FRESH_MS + Math.max(quarantineMs, this.#wantedMs))),
       quarantineMs,
       copy: [copy?.roster.ids, ...this.#heard.keys(), knowsAll ? '' : UNKNOWN].join(' '),
-      knowsOldRelease: this.hasOldRelease,
       reportsFor: copy && this.#isReadyToReport(copy.origin) ? copy.origin : '',
-      readsProtocol: !isRoutine || this.#heard.size > 0 || !copy?.sent.wasListening || this.#mayMissOldRelease,
-      forgetsOldRelease: allUpgraded && !copy,
     };
     return { argument, at, wasListening: this.#isListening(), messages: this.#messages };
   }
@@ -172,7 +155,6 @@ export class RollCall {
     this.#losesRoster = roster.isNew && this.#copy?.roster.isNew === true;
     this.#copy = { roster, origin, sent };
     for (const [id, message] of this.#heard) if (message <= sent.messages) this.#heard.delete(id);
-    if (this.#mayMissOldRelease) this.#checkInAgain();
     if (this.covers(this.#wantedMs)) this.#wantedMs = 0;
     const mayReclaim = roster.mayReclaim && !this.listener.hasFallback();
     // A flush may be deliberate, so a later restart must not bring these locks back.
@@ -216,17 +198,6 @@ export class RollCall {
     const { id, root } = this.settings;
     if (!this.#hasClockOfServer || this.grants.findValid().length > 0) return;
     await this.client.eval(LEAVE, 1, rosterName(root), id);
-  }
-
-  /** A new roster may follow a flush, which has deleted the traces of an old release that is still connected. */
-  get #mayMissOldRelease(): boolean {
-    return this.#copy?.roster.isNew === true && !this.settings.allUpgraded;
-  }
-
-  /** The check-in that follows on the same connection finds the trace. */
-  #restoreTrace(): void {
-    const protocol = protocolName(this.settings.root);
-    Promise.try(() => this.client.evalsha(OLD_PROTOCOL_SCRIPT, 1, protocol, '1', 'record')).catch(() => undefined);
   }
 
   /** Whether each lock of this instance is reclaimed, released or expired, and everything else is written back. */
@@ -283,11 +254,7 @@ export class RollCall {
     if (message === JOINED + this.settings.id || (message === undefined && !this.#isListening())) return;
     this.#messages++;
     for (const id of ids) this.#heard.set(id, this.#messages);
-    this.#checkInAgain();
-  }
-
-  /** While each check-in creates the roster, it would cause the next one. That one then waits for its timer. */
-  #checkInAgain(): void {
+    // While each check-in creates the roster, it would cause the next one. That one then waits for its timer.
     if (!this.#losesRoster) this.listener.checkInIsDue();
   }
 }

@@ -7,17 +7,10 @@ import { CLOCK, fenceLifetime } from '../node/lua.js';
  * - `reported` has the instances that have reclaimed all their locks.
  * - `wasOpen` says that this origin may have granted locks, or was flushed. Its pause then allows no reclaim and no
  *   early end.
- * - `hasOldRelease` says that an instance without a roll call has used the data. Such an instance is in no roster.
  *
- * Releases up to 0.10.0 leave two traces. They write the key `protocol` with each connection, which instances with a roll
- * call leave alone. And their comparison removes the zero that a roll call puts before the origin.
+ * The origin is stored with a leading zero. Without that, or if the key `protocol` exists, 0.11.0 sets `hasOldRelease`
+ * and ends no pause early. Only 0.11.0 reads that field, and a check-in keeps it.
  */
-
-/**
- * The SHA1 of the script with which those releases write `protocol`. A flush deletes their traces, and leaves them
- * connected. But it keeps the script, so running that restores the trace, and fails if they have never connected.
- */
-export const OLD_PROTOCOL_SCRIPT = '6c2e57935903ab3b602eba87324d4705c3b8999c';
 
 /** The entry for instances that nobody can name. It never reports, and so keeps the full pause. */
 export const UNKNOWN = '?';
@@ -39,13 +32,8 @@ export interface CheckIn {
   readonly quarantineMs: number;
   /** The ids that the instance knows, with spaces between them. They are added if the origin has changed. */
   readonly copy: string;
-  readonly knowsOldRelease: boolean;
   /** The origin on which the instance has nothing left to reclaim. Otherwise empty. */
   readonly reportsFor: string;
-  /** Whether an old release may have connected since the last check-in. Otherwise the script saves a command. */
-  readonly readsProtocol: boolean;
-  /** Whether the user says that no old release is left. */
-  readonly forgetsOldRelease: boolean;
 }
 
 /** What a check-in returns, as JSON. */
@@ -54,7 +42,6 @@ export interface Roster {
   readonly ids: string;
   /** Whether this check-in has created the roster. */
   readonly isNew: boolean;
-  readonly hasOldRelease: boolean;
   readonly mayReclaim: boolean;
   /** Whether the pause ends when all these instances have reported. */
   readonly mayEndEarly: boolean;
@@ -62,7 +49,7 @@ export interface Roster {
 
 /**
  * Continues `compareOrigin` before that writes, and uses its variables. It sets `startedMs` to 0 to end the pause, and
- * sets `rosterReply` and `storedOrigin`. The third key is the roster, and the fourth is `protocol`.
+ * sets `rosterReply` and `storedOrigin`. The third key is the roster.
  */
 export const CHECK_IN = `
 local me, oldRoster = cjson.decode(ARGV[4]), redis.call('GET', KEYS[3])
@@ -90,23 +77,8 @@ local pauseEndMs = math.max(startedMs, runSince) + me.quarantineMs
 if hasChanged then for id in string.gmatch(me.copy, '%S+') do enter(id, pauseEndMs) end end
 if mayBeFlushed or (isPaused and isFirstOnOrigin and not knownData) then enter('${UNKNOWN}', pauseEndMs) end
 
--- After a flush, only its script shows an old release. If scripts are gone too, nothing proves that none is connected.
-local function hasLostAllTraces()
-  local stats = redis.pcall('INFO', 'all')
-  local function has(pattern) return type(stats) == 'string' and string.find(stats, pattern .. '[1-9]') end
-  return has('cmdstat_flush%a+:calls=') and (has('cmdstat_script|flush:calls=') or has('evicted_scripts:'))
-end
-local hasTrace = oldOrigin and string.sub(oldOrigin, 1, 1) ~= '0' or not oldRoster and not knownData and hasLostAllTraces()
-local hasProtocol = me.readsProtocol and redis.call('GET', KEYS[4]) == '1'
-if me.forgetsOldRelease then
-  if hasProtocol then redis.pcall('DEL', KEYS[4]) end
-  roster.hasOldRelease = false
-elseif not roster.hasOldRelease and (hasTrace or hasProtocol or (hasChanged and me.knowsOldRelease)) then
-  roster.hasOldRelease, joined[#joined + 1] = true, '${UNKNOWN}'
-end
-
 roster.reported[me.id] = me.reportsFor == origin or nil
-local mayEndEarly = not (roster.wasOpen or roster.hasOldRelease or roster.entries['${UNKNOWN}'])
+local mayEndEarly = not (roster.wasOpen or roster.entries['${UNKNOWN}'])
 local ids, isComplete = {}, mayEndEarly and nowMs >= startedMs + ${SHORTEST_PAUSE_MS}
 for id in pairs(roster.entries) do
   ids[#ids + 1], isComplete = id, isComplete and roster.reported[id]
@@ -125,7 +97,6 @@ storedOrigin = '0' .. origin
 rosterReply = cjson.encode({
   ids = table.concat(ids, ' '),
   isNew = not oldRoster,
-  hasOldRelease = roster.hasOldRelease == true,
   mayReclaim = not roster.wasOpen,
   mayEndEarly = mayEndEarly,
 })`;

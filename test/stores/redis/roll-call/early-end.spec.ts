@@ -136,6 +136,18 @@ describe('The pause after a restart', () => {
     await expectEarlyEnd(instance);
   });
 
+  it('ends early on data that a release without a roll call has used, and keeps what 0.11.0 has noted', async () => {
+    const server = await startRedis();
+    const roster = JSON.stringify({ entries: {}, hasOldRelease: true });
+    await on(server, (redis) => redis.mset('lock:protocol', '1', 'lock:roster', roster));
+    const instance = await open(server.url);
+    await settle();
+    await save(server);
+    await server.restart();
+    await expectEarlyEnd(instance);
+    expect(await on(server, (redis) => redis.get('lock:roster'))).toContain('"hasOldRelease":true');
+  });
+
   it('ends for its observers if Redis comes back with a policy that allows no pause', async () => {
     const args: string[] = [];
     const server = await startRedis({ args });

@@ -7,13 +7,13 @@ import { RollCallRedis } from '../../../verification/simulation/restarts/roll-ca
 import { EPOCH_MS } from '../../../verification/simulation/timeline.js';
 import { startRedis } from './instances.js';
 
-const KEYS = ['lock:marker', 'lock:origin', 'lock:roster', 'lock:protocol'];
+const KEYS = ['lock:marker', 'lock:origin', 'lock:roster'];
 const IDS = ['a', 'b', 'c'];
 const STEPS = 300;
 
 /** Returns the script of a comparison for a server with this time and run id. */
-function scriptAt(nowMs: number, run: number, checkIn: string): string {
-  return compareOrigin({ trustsNewServer: true, readOnly: false }, checkIn)
+function scriptAt(nowMs: number, run: number): string {
+  return compareOrigin({ trustsNewServer: true, readOnly: false }, CHECK_IN)
     .replace("redis.call('TIME')", `{ ${Math.floor(nowMs / 1000)}, ${(nowMs % 1000) * 1000} }`)
     .replace("redis.pcall('INFO')", `'\\nrun_id:${run.toString(16)}'`);
 }
@@ -44,32 +44,23 @@ it('The check-in on a real server behaves like the model of the simulation', asy
           lifetimeMs: prng.pick([20_000, 150_000]),
           quarantineMs: prng.chance(0.03) ? 0 : 30_000,
           copy: roster?.ids ?? '?',
-          knowsOldRelease: roster?.hasOldRelease === true,
           reportsFor: prng.chance(0.8) ? origin : '',
-          readsProtocol: prng.chance(0.5),
-          forgetsOldRelease: false,
         };
-        const args = [origin, 'false', 'false', ...(id === 'old' ? [] : [JSON.stringify(checkIn)])];
-        const script = scriptAt(nowMs, run, id === 'old' ? '' : CHECK_IN);
+        const args = [origin, 'false', 'false', JSON.stringify(checkIn)];
+        const script = scriptAt(nowMs, run);
         const real = parse(await redis.eval(script, KEYS.length, ...KEYS, ...args));
         expect(real).toEqual(parse(model.eval(script, KEYS, args)));
         known.set(id, { origin: real.parts[1]!, roster: real.roster });
       };
       const weights = { 'check-in': 80, restart: 5, flush: 1, snapshot: 3, 'long wait': 3, newcomer: 1 };
-      const pick = prng.weightedPicker({
-        ...weights,
-        'old comparison': seed % 5 ? 0 : 1,
-        'old connection': seed % 4 ? 0 : 1,
-      });
+      const pick = prng.weightedPicker(weights);
       await load([]);
       for (let step = 0; step < STEPS; step++) {
         const event = pick();
         nowMs += 1 + prng.below(event === 'long wait' ? 100_000 : 1000);
         if (event === 'check-in') await compare(prng.pick(IDS));
-        if (event === 'old comparison') await compare('old');
         if (event === 'newcomer') known.delete(prng.pick(IDS));
         if (event === 'snapshot') snapshot = { values: await redis.mget(KEYS), restore: model.snapshot() };
-        if (event === 'old connection') await redis.set('lock:protocol', 1).then(() => model.oldReleaseConnected());
         if (event !== 'restart' && event !== 'flush') continue;
         const hasSnapshot = event === 'restart' && prng.chance(0.5);
         await load(hasSnapshot ? snapshot.values : []);

@@ -13,7 +13,6 @@ import type { Variant } from './scenarios.js';
 
 export interface ConnectionSettings {
   readonly quarantineMs: number;
-  readonly isOldRelease: boolean;
   readonly variant: Variant | undefined;
 }
 
@@ -64,11 +63,11 @@ export class Connection implements LockNode {
     this.#requests = new Stream(timeline, prng);
     this.#replies = new Stream(timeline, prng);
     this.#messages = new Stream(timeline, prng);
-    const { quarantineMs, isOldRelease, variant } = settings;
-    const hasRollCall = !isOldRelease && !(quarantineMs === 0 && variant === 'no check-in without a quarantine');
+    const { quarantineMs, variant } = settings;
+    const hasRollCall = !(quarantineMs === 0 && variant === 'no check-in without a quarantine');
     const rules = { trustsNewServer: true, readOnly: false, waitsForReplicas: false, quarantineMs, root: ROOT };
     const { clock, timers } = process;
-    const rollCall = hasRollCall ? { id: process.name, allUpgraded: false } : undefined;
+    const rollCall = hasRollCall ? { id: process.name } : undefined;
     const ignore = (): undefined => undefined;
     this.#witness = new DataWitness(
       this.#client,
@@ -100,7 +99,6 @@ export class Connection implements LockNode {
     const connection = (this.#onServer = ++this.#connections);
     this.#receive(this.#replies, () => {
       this.#inProcess = connection;
-      if (this.settings.isOldRelease) void this.#call(() => this.redis.oldReleaseConnected()).catch(() => undefined);
       const checksIn = this.#witness.rollCall !== undefined || this.settings.quarantineMs > 0;
       if (checksIn) this.#witness.connected();
       this.#witness.rollCall?.listen(this);
@@ -174,9 +172,8 @@ export class Connection implements LockNode {
   get #client(): RedisClient {
     const evaluate = (script: string, keyCount: number, ...args: string[]): Promise<unknown> =>
       this.#call(() => this.redis.eval(script, args.slice(0, keyCount), args.slice(keyCount)));
-    const evalsha = (..._: unknown[]): Promise<unknown> => this.#call(() => this.redis.runOldScript());
     const status = { get: () => (this.isDown ? 'reconnecting' : 'ready') };
-    return Object.defineProperty({ eval: evaluate, evalsha }, 'status', status) as RedisClient;
+    return Object.defineProperty({ eval: evaluate }, 'status', status) as unknown as RedisClient;
   }
 
   #call<T>(serve: () => T): Promise<T> {

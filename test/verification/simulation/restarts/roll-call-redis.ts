@@ -1,4 +1,4 @@
-import { handOffRoot, keyOf, rosterName } from '../../../../lib/stores/redis/node/key-names.js';
+import { keyOf, rosterName } from '../../../../lib/stores/redis/node/key-names.js';
 import { asksForGrant, type NodeReply, type NodeRequest } from '../../../../lib/stores/redis/node/lock-node.js';
 import { FENCE_RETENTION_MS } from '../../../../lib/stores/redis/node/lua.js';
 import {
@@ -21,16 +21,12 @@ interface StoredRoster {
   origin?: string;
   reported: Set<string>;
   wasOpen: boolean;
-  hasOldRelease: boolean;
 }
 
 /** The keys beside the locks. */
 interface Data {
   marker?: number;
   origin?: { readonly dataSince: number; readonly run: string; readonly runSince: number };
-  /** Whether the origin begins with the zero of a roll call. */
-  hasZero?: boolean;
-  hasProtocol?: boolean;
   roster?: StoredRoster;
 }
 
@@ -50,8 +46,6 @@ export class RollCallRedis extends ModelNode {
   earlyEnds = 0;
   #data: Data = {};
   #run = 1;
-  /** Only a new process forgets it. */
-  #hasOldScript = false;
 
   constructor(
     clock: () => number,
@@ -67,7 +61,6 @@ export class RollCallRedis extends ModelNode {
 
   replaceProcess(): void {
     this.#run++;
-    this.#hasOldScript = false;
   }
 
   override forgetAll(): void {
@@ -81,16 +74,6 @@ export class RollCallRedis extends ModelNode {
       restore();
       this.#data = structuredClone(data);
     };
-  }
-
-  /** What the preflight check of 0.10.0 does. */
-  oldReleaseConnected(): void {
-    this.#data.hasProtocol = this.#hasOldScript = true;
-    this.onMessage(handOffRoot(ROOT), '');
-  }
-
-  runOldScript(): void {
-    this.#data.hasProtocol ||= this.#hasOldScript;
   }
 
   serveWithMarker(request: NodeRequest, known: string, quarantineMs: number): NodeReply {
@@ -130,7 +113,6 @@ export class RollCallRedis extends ModelNode {
     data.marker = marker;
     const roster = checkIn ? [JSON.stringify(this.#checkIn(checkIn, { origin, runSince, known }))] : [];
     data.origin = { dataSince, run, runSince };
-    data.hasZero = checkIn !== undefined;
     return [String(data.marker), origin, String(now), String(isReplaced), 'false', ...roster];
   }
 
@@ -139,7 +121,7 @@ export class RollCallRedis extends ModelNode {
     const [data, now, run] = [this.#data, this.clock(), this.#run.toString(16)];
     const startedMs = data.marker!;
     const isNew = !data.roster;
-    const roster = (data.roster ??= { entries: new Map(), reported: new Set(), wasOpen: false, hasOldRelease: false });
+    const roster = (data.roster ??= { entries: new Map(), reported: new Set(), wasOpen: false });
     const { entries, reported } = roster;
     const isPaused = startedMs + me.quarantineMs > now;
     const hasChanged = known !== '' && known !== origin;
@@ -161,16 +143,9 @@ export class RollCallRedis extends ModelNode {
       for (const id of me.copy.match(/\S+/g) ?? []) enter(id, pauseEndMs);
     if (mayBeFlushed || (isPaused && isFirstOnOrigin && known === '')) enter(UNKNOWN, pauseEndMs);
 
-    const hasTrace = (data.origin && !data.hasZero) || (me.readsProtocol && data.hasProtocol);
-    const knowsOldRelease = hasTrace || (hasChanged && me.knowsOldRelease);
-    if (knowsOldRelease && !roster.hasOldRelease && variant !== 'no trace of 0.10.0') {
-      roster.hasOldRelease = true;
-      joined.push(UNKNOWN);
-    }
-
     if (me.reportsFor === origin || variant === 'reports first') reported.add(me.id);
     else reported.delete(me.id);
-    let mayEndEarly = !roster.wasOpen && !roster.hasOldRelease && !entries.has(UNKNOWN);
+    let mayEndEarly = !roster.wasOpen && !entries.has(UNKNOWN);
     if (mayEndEarly && now >= startedMs + SHORTEST_PAUSE_MS && entries.keys().every((id) => reported.has(id))) {
       [data.marker, roster.wasOpen, mayEndEarly] = [0, true, false];
       this.earlyEnds++;
@@ -178,7 +153,7 @@ export class RollCallRedis extends ModelNode {
     if (joined.length > 0 && variant !== 'joins are silent') this.#publish(JOINED + joined.join(' '));
     // With this variant, the pause ends before the reclaim arrives.
     const mayReclaim = !roster.wasOpen && variant !== 'reports first' && variant !== 'nothing is reclaimed';
-    return { ids: [...entries.keys()].join(' '), isNew, hasOldRelease: roster.hasOldRelease, mayReclaim, mayEndEarly };
+    return { ids: [...entries.keys()].join(' '), isNew, mayReclaim, mayEndEarly };
   }
 
   #reclaim([, , ...names]: readonly string[], [origin, quarantineMs, , ...locks]: readonly string[]): string {

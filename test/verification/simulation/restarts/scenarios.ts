@@ -20,7 +20,6 @@ export type Variant =
   | 'joins are silent'
   | 'entries last 150 s'
   | 'no check-in without a quarantine'
-  | 'no trace of 0.10.0'
   | 'minHold is forgotten'
   | 'forced releases are silent'
   | 'nothing is reclaimed';
@@ -40,7 +39,7 @@ export interface Scenario {
    */
   readonly hasSteadyInstance: boolean;
   /** What every second further instance is. */
-  readonly others?: '0.10.0' | 'quarantine: 0';
+  readonly others?: 'quarantine: 0';
   /** Whether each lock must continue, and each pause must end early. */
   readonly isSmooth?: true;
   readonly variant?: Variant;
@@ -76,12 +75,6 @@ const FAILING: Scenario = {
   hasSteadyInstance: false,
 };
 const FREEZES: readonly Fault[] = [...RESTARTS, 'freeze', 'freeze', 'join', 'leave'];
-const OLD: Scenario = {
-  ...USUAL,
-  name: 'roll call beside 0.10.0',
-  faults: [...FREEZES, 'flush', 'cut'],
-  others: '0.10.0',
-};
 const WITHOUT_PAUSE: Scenario = {
   ...USUAL,
   name: 'roll call beside `quarantine: 0`',
@@ -103,7 +96,7 @@ const LONG_LEASE: Scenario = {
   ttls: [300_000],
 };
 
-export const SCENARIOS: readonly Scenario[] = [SMOOTH, CHANGING, FAILING, OLD, WITHOUT_PAUSE, NEWCOMER, LONG_LEASE];
+export const SCENARIOS: readonly Scenario[] = [SMOOTH, CHANGING, FAILING, WITHOUT_PAUSE, NEWCOMER, LONG_LEASE];
 
 function mutation(variant: Variant, scenario: Scenario, breaks = 'two holders'): Mutated<Scenario> {
   return { ...scenario, name: `roll call: ${variant}`, variant, breaks };
@@ -117,7 +110,6 @@ export const MUTATIONS: readonly Mutated<Scenario>[] = [
   mutation('joins are silent', NEWCOMER),
   mutation('entries last 150 s', LONG_LEASE),
   mutation('no check-in without a quarantine', WITHOUT_PAUSE),
-  mutation('no trace of 0.10.0', OLD),
   mutation('minHold is forgotten', SMOOTH, 'minHold'),
   mutation('forced releases are silent', { ...CHANGING, faults: ['restart', 'force'] }, 'forced release'),
 ];

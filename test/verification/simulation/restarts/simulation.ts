@@ -190,7 +190,7 @@ class Simulation {
     const kind = this.#started++ % 2 === 1 ? this.scenario.others : undefined;
     const process = new SimulatedProcess(`p${this.#started}`, 1 + prng.between(-0.004, 0.004), timeline, prng);
     const quarantineMs = kind === 'quarantine: 0' ? 0 : this.#ttlMs;
-    const settings = { quarantineMs, isOldRelease: kind === '0.10.0', variant: this.scenario.variant };
+    const settings = { quarantineMs, variant: this.scenario.variant };
     const connection = new Connection(this.redis, process, settings, timeline, prng);
     const store = new RedlockStore(
       [connection],

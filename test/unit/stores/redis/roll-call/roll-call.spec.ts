@@ -1,7 +1,7 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { setImmediate } from 'node:timers/promises';
 import { FailureError } from '../../../../../lib/common/failure.js';
-import { fenceName, handOffRoot, lockName, rosterName } from '../../../../../lib/stores/redis/node/key-names.js';
+import { fenceName, lockName, rosterName } from '../../../../../lib/stores/redis/node/key-names.js';
 import type { NodeReply, NodeRequest } from '../../../../../lib/stores/redis/node/lock-node.js';
 import { toReleasedValue } from '../../../../../lib/stores/redis/node/reply-parser.js';
 import { leaseOf, RollCall } from '../../../../../lib/stores/redis/roll-call/roll-call.js';
@@ -11,18 +11,17 @@ import { MARKS, NO, request, ROOT, settableClock, YES } from './requests.js';
 
 // These tests have the decisions of one instance. `stores/redis/roll-call` has the whole protocol on real servers.
 
-const [ROSTER, PROBES] = [rosterName(ROOT), handOffRoot(ROOT)];
-const USUAL: Roster = { ids: 'me other', isNew: false, hasOldRelease: false, mayReclaim: false, mayEndEarly: false };
+const ROSTER = rosterName(ROOT);
+const USUAL: Roster = { ids: 'me other', isNew: false, mayReclaim: false, mayEndEarly: false };
 
 /** Returns an instance that listens, and has checked in at the time 0. */
-function start({ allUpgraded = false, hasFallback = false } = {}) {
+function start({ hasFallback = false } = {}) {
   const clock = settableClock();
   const client = {
     eval: jest.fn(async (..._args: unknown[]) => '1'),
-    evalsha: jest.fn(() => Promise.reject(new Error('NOSCRIPT'))),
   };
   const listener = { hasFallback: () => hasFallback, checkInIsDue: jest.fn(), writeBack: jest.fn(async () => {}) };
-  const settings = { id: 'me', root: ROOT, quarantineMs: 30_000, allUpgraded, clock };
+  const settings = { id: 'me', root: ROOT, quarantineMs: 30_000, clock };
   const rollCall = new RollCall(client as any, settings, listener);
   const channels = new Map<string, (message: string | undefined) => void>();
   const unconfirmed = new Set<string>();
@@ -32,11 +31,11 @@ function start({ allUpgraded = false, hasFallback = false } = {}) {
     hasSubscription: (channel) => channels.has(channel),
     isConfirmed: (channel) => !unconfirmed.has(channel),
   });
-  const publish = (message: string | undefined, channel = ROSTER) => channels.get(channel)!(message);
-  const next = (isRoutine = true) => rollCall.beginCheckIn(isRoutine).argument;
+  const publish = (message: string | undefined) => channels.get(ROSTER)!(message);
+  const next = () => rollCall.beginCheckIn().argument;
   /** Returns whether a reclaim must follow. */
   function checkIn(origin = 'first', roster: Partial<Roster> = {}, skewMs = 0): boolean {
-    const sent = rollCall.beginCheckIn(true);
+    const sent = rollCall.beginCheckIn();
     rollCall.compareClock(sent, clock.ms + skewMs);
     return rollCall.checkedIn(sent, origin, { ...USUAL, ...roster }, origin !== 'first');
   }
@@ -61,7 +60,7 @@ const idsOf = ({ copy }: { copy: string }): string[] => copy.split(' ').filter(B
 describe('The copy of the roster', () => {
   it('has a joined instance until a check-in that began after its message has answered', () => {
     const { checkIn, listener, next, publish, rollCall } = start();
-    const earlier = rollCall.beginCheckIn(true);
+    const earlier = rollCall.beginCheckIn();
     publish(`${JOINED}new newer`);
     rollCall.checkedIn(earlier, 'first', USUAL, false);
     expect(idsOf(next())).toEqual(['me', 'other', 'new', 'newer']);
@@ -73,33 +72,23 @@ describe('The copy of the roster', () => {
   it.each<[string, (world: World) => unknown]>([
     ['is two minutes old', ({ clock }) => (clock.ms = 120_000)],
     ['was read without the channel of the roster', ({ checkIn, unconfirmed }) => (unconfirmed.add(ROSTER), checkIn())],
-    ['was read without that of the probes', ({ checkIn, unconfirmed }) => (unconfirmed.add(PROBES), checkIn())],
-    ['is older than the probe of an old release', ({ publish }) => publish('', PROBES)],
   ])('keeps the full pause if it %s', (_, step) => {
     const world = start();
     step(world);
     expect(idsOf(world.next())).toContain(UNKNOWN);
   });
 
-  it('gets a join also while the other channel is not confirmed', () => {
-    const { next, publish, unconfirmed } = start();
-    unconfirmed.add(PROBES);
-    publish(`${JOINED}new`);
-    expect(idsOf(next())).toContain('new');
-  });
-
-  it('is not read again for a hand-off, the join of this instance, or a closed subscription', () => {
+  it('is not read again for the join of this instance, or for a closed subscription', () => {
     const { listener, publish, unconfirmed } = start();
-    publish('a hand-off', PROBES);
     publish(`${JOINED}me`);
     unconfirmed.add(ROSTER);
     publish(undefined);
     expect(listener.checkInIsDue).not.toHaveBeenCalled();
   });
 
-  it.each([ROSTER, PROBES])('is read again if a message on %s may be lost', (channel) => {
+  it('is read again if a message may be lost', () => {
     const { listener, publish } = start();
-    publish(undefined, channel);
+    publish(undefined);
     expect(listener.checkInIsDue).toHaveBeenCalledTimes(1);
   });
 });
@@ -123,7 +112,7 @@ describe('The entry of an instance', () => {
 
   it('is still extended if an earlier check-in answers first', () => {
     const { next, rollCall } = start();
-    const earlier = rollCall.beginCheckIn(true);
+    const earlier = rollCall.beginCheckIn();
     rollCall.extendEntry(600_000);
     rollCall.checkedIn(earlier, 'first', USUAL, false);
     expect(next().lifetimeMs).toBe(720_000);
@@ -147,41 +136,13 @@ describe('The entry of an instance', () => {
     await world.rollCall.leave();
     expect(world.client.eval).toHaveBeenCalledTimes(count);
   });
-});
-
-describe('An old release', () => {
-  it('is looked for unless the check-in is routine, and no message can have been missed', () => {
-    const { checkIn, first, next, publish, unconfirmed } = start();
-    const checkIns: { readsProtocol: boolean }[] = [first, next(false), next()];
-    publish(`${JOINED}new`);
-    checkIns.push(next());
-    unconfirmed.add(ROSTER);
-    checkIn();
-    checkIns.push(next());
-    expect(checkIns.map(({ readsProtocol }) => readsProtocol)).toEqual([true, true, false, true, true]);
-  });
-
-  it('is remembered for the next server, and only a new instance with `allUpgraded` forgets it', () => {
-    const { checkIn, first, next } = start({ allUpgraded: true });
-    checkIn('first', { hasOldRelease: true });
-    expect(next()).toMatchObject({ knowsOldRelease: true, forgetsOldRelease: false });
-    expect(first).toMatchObject({ knowsOldRelease: false, forgetsOldRelease: true });
-    expect(start().first.forgetsOldRelease).toBe(false);
-  });
-
-  it.each([
-    [false, 1],
-    [true, 0],
-  ])('with `allUpgraded: %s` gets its trace back %i times after a new roster', (allUpgraded, count) => {
-    const { checkIn, client, listener, next } = start({ allUpgraded });
-    checkIn('first', { isNew: true });
-    expect(next().readsProtocol).toBe(!allUpgraded);
-    expect([client.evalsha.mock.calls.length, listener.checkInIsDue.mock.calls.length]).toEqual([count, count]);
-  });
 
   it('causes no loop of check-ins if each one creates the roster', () => {
-    const { checkIn, listener } = start();
-    for (let count = 0; count < 3; count++) checkIn('first', { isNew: true });
+    const { checkIn, listener, publish } = start();
+    for (let count = 0; count < 3; count++) {
+      checkIn('first', { isNew: true });
+      publish(`${JOINED}other`);
+    }
     expect(listener.checkInIsDue).toHaveBeenCalledTimes(1);
   });
 });
