@@ -17,6 +17,11 @@ export function podName(host = hostname()): string {
   return host.replace(/[^\w.-]/g, '-').slice(-LONGEST_HOST) || 'unnamed';
 }
 
+/** Returns `<host>-<pid>-<random>`, which no other process has, and which tells an operator where to look. */
+export function createInstanceId(random: Random, host = hostname()): string {
+  return `${podName(host)}-${process.pid}-${hash('sha256', random.id()).slice(0, RANDOM_DIGITS)}`;
+}
+
 interface OwnerSettings {
   readonly isElection?: true;
   readonly slots?: number | undefined;
@@ -54,7 +59,7 @@ export class Owners {
   #prefix = '';
 
   constructor(random: Random, host = hostname()) {
-    this.#manager = `${podName(host)}-${process.pid}-${hash('sha256', random.id()).slice(0, RANDOM_DIGITS)}`;
+    this.#manager = createInstanceId(random, host);
   }
 
   /** @param correctionMs what to add to the clock of this process, so that other processes see the right time */

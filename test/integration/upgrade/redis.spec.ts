@@ -94,6 +94,21 @@ describe('The pause after a restart of one Redis', () => {
     },
   );
 
+  it('begins with a new instance that has started in the outage, and an old holder reclaims its lock', async () => {
+    const own = await rollCall.startRedis();
+    const proxy = await rollCall.startProxy(own);
+    await (await openOld(proxy.url())).store.acquire('report', 'old', rollCall.TTL_MS);
+    await rollCall.settle();
+    proxy.cut();
+    await own.kill();
+    const newcomer = await rollCall.open(own.url);
+    await own.restart();
+    expect(await newcomer.ask('report')).toBe('paused');
+    await proxy.pass();
+    await rollCall.expectEarlyEnd(newcomer);
+    expect(await newcomer.ask('report')).toBe('busy');
+  });
+
   it.each(DIRECTIONS)('ends early after a deploy from %s to %s, and the locks of both continue', async (from, to) => {
     const own = await rollCall.startRedis();
     const instances = [];

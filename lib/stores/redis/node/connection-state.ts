@@ -35,6 +35,7 @@ export class ConnectionState {
   /** Finds out why a Cluster does not answer. Missing for a single server, which needs no other question. */
   readonly diagnose: (() => Promise<Failure | undefined>) | undefined;
   #outage: Failure | undefined;
+  #hasMetOutage: boolean;
   /** The reasons that were logged since the connection broke. */
   readonly #loggedReasons = new Set<string>();
   /** An error of an open connection, such as READONLY. If the connection closes, this is the reason. */
@@ -66,6 +67,8 @@ export class ConnectionState {
     private readonly onReady: (resume: () => void) => void,
   ) {
     this.reachability = new Reachability(name);
+    // A client of the application can have failed before the store got it.
+    this.#hasMetOutage = client.status === 'reconnecting';
     this.#blockRetries = new BlockRetries(timers, MOST_IGNORED_TIMEOUTS);
     if (own) {
       // This comes before the listeners below, so that they find the client connecting, not closed.
@@ -89,6 +92,11 @@ export class ConnectionState {
 
   get isConnected(): boolean {
     return this.client.status === 'ready';
+  }
+
+  /** Whether the server has ever been unreachable, or has not got ready in time. */
+  get hasMetOutage(): boolean {
+    return this.#hasMetOutage;
   }
 
   /** If the server refuses the configured database, the client continues in database 0. */
@@ -147,6 +155,7 @@ export class ConnectionState {
     this.client.on('ready', resolve);
     await withTimeout(promise, limitMs, this.timers).catch(() => undefined);
     this.client.off('ready', resolve);
+    this.#hasMetOutage ||= !this.isConnected;
     return this.isConnected;
   }
 
@@ -306,6 +315,7 @@ export class ConnectionState {
       this.#loggedReasons.add(reason);
     }
     this.#outage = failure;
+    this.#hasMetOutage = true;
     // These states last longer than requests can wait.
     if (serverCode === 'LOADING' || serverCode === 'CLUSTERDOWN') this.#giveUpReconnect();
     this.reachability.down(reason);

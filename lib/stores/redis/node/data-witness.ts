@@ -1,9 +1,10 @@
+import { Backoff } from '../../../common/backoff.js';
 import { DeadlineTimer } from '../../../common/deadline-timer.js';
 import { FailureError, type Failure } from '../../../common/failure.js';
 import { runInBackground, type Clock, type Timers } from '../../../common/runtime.js';
 import type { RedisClient } from '../redis-client.js';
 import { CHECK_IN_INTERVAL_MS, leaseOf, RollCall, type Stamp } from '../roll-call/roll-call.js';
-import { CHECK_IN, type Roster } from '../roll-call/roster-lua.js';
+import { CHECK_IN, RETURN_MS, SHORTEST_PAUSE_MS, type Roster } from '../roll-call/roster-lua.js';
 import { readDurability } from './durability.js';
 import { markerName, originName } from './key-names.js';
 import { asksForGrant, missesLock, reliesOnData } from './lock-node.js';
@@ -30,6 +31,10 @@ export interface WitnessListener {
   hasFallback(): boolean;
   /** Whether a `fallback` identifies the server of each new connection. */
   fallbackNoticesRestart(): boolean;
+  /** Whether this instance has ever found the server down. */
+  hasMetOutage(): boolean;
+  /** The server has become a replica. A client leaves it only when a command fails for that reason. */
+  serverDemoted(): void;
   shardsFound(): void;
   pauseEnded(): void;
   /** As in `RollCallListener`. */
@@ -65,6 +70,10 @@ export interface Arrival {
 const TOLERANCE_MS = 2000;
 /** How often an instance checks in while a roll call can end the pause. */
 const ROLL_CALL_INTERVAL_MS = 250;
+/** For a comparison that has failed. An idle instance has no request that would repeat it. */
+const RETRY_BACKOFF = new Backoff(ROLL_CALL_INTERVAL_MS, CHECK_IN_INTERVAL_MS);
+/** Healthy instances have reported by then. */
+const OVERDUE_MS = RETURN_MS + SHORTEST_PAUSE_MS;
 
 /**
  * Remembers which data and which server process a node has had. If either changes, the node may have forgotten locks,
@@ -89,8 +98,10 @@ export class DataWitness {
   #durability: string | undefined;
   #quarantineEndsAt = Number.NEGATIVE_INFINITY;
   #lossReportedAt = Number.NEGATIVE_INFINITY;
-  /** Whether the pause was running at the last comparison. */
-  #isPaused = false;
+  /** The pause that was running at the last comparison. */
+  #pause: { readonly seenAt: number; isExplained: boolean } | undefined;
+  /** The comparisons that have failed in a row, and the failure of the last one. */
+  #failed: { readonly count: number; readonly last: Failure } | undefined;
   /** Whether another check-in must follow the running comparison. */
   #isCheckInDue = false;
   #isClosed = false;
@@ -105,7 +116,7 @@ export class DataWitness {
   ) {
     const { root, quarantineMs, clock, rollCall } = settings;
     this.#script = compareOrigin(settings, rollCall && CHECK_IN);
-    this.#timer = new DeadlineTimer({ clock, timers }, () => this.#checkIn());
+    this.#timer = new DeadlineTimer({ clock, timers }, () => this.#onTimer());
     this.rollCall =
       rollCall &&
       new RollCall(
@@ -168,12 +179,14 @@ export class DataWitness {
   screen(request: NodeRequest, reply: NodeReply, arrival: Arrival): NodeReply | Failure {
     const { isEarly, stamp } = arrival;
     if (reliesOnData(request, reply)) {
-      if (this.#failure && this.#known) return this.#failure;
+      if (this.#failure && (this.#known || this.#isLoading)) return this.#failure;
       const remainingMs = isEarly ? Math.ceil(this.#quarantineEndsAt - this.settings.clock.monotonic()) : 0;
       if (remainingMs > 0) reply = { status: 'quarantined', remainingMs };
     }
     if (!this.rollCall || !stamp) return reply;
-    if (reply.status === 'quarantined') return this.rollCall.mayEndEarly ? { ...reply, mayEndEarly: true } : reply;
+    if (reply.status === 'quarantined') {
+      return { ...reply, mayEndEarly: this.rollCall.mayEndEarly, mayFollowFlush: this.rollCall.mayFollowFlush };
+    }
     const isRenewal = request.verb === 'renew' || request.verb === 'renewShared';
     const objection =
       this.rollCall.findObjection(request, reply, stamp) ??
@@ -216,6 +229,11 @@ export class DataWitness {
     return this.#failure && this.#known && !this.rollCall!.covers(leaseMs) ? this.#failure : undefined;
   }
 
+  /** A client without a ready check connects before the server has its data. */
+  get #isLoading(): boolean {
+    return this.#failed?.last.serverCode === 'LOADING';
+  }
+
   #holdReplies(): void {
     this.pending ??= new Promise((resolve) => (this.#endPending = resolve));
   }
@@ -230,6 +248,13 @@ export class DataWitness {
     if (!this.#running && this.client.status === 'ready') this.#start('doubt');
   }
 
+  #onTimer(): void {
+    // An address that has never led to a primary is wrong, and new connections would not help.
+    if (this.#known && this.#failed?.last.serverCode === 'READONLY') this.listener.serverDemoted();
+    if (this.#failure) this.#compareBeforeReplies();
+    else this.#checkIn();
+  }
+
   /** Without a connection, the next one checks in. */
   #checkIn(): void {
     if (this.#running) this.#isCheckInDue = true;
@@ -241,6 +266,7 @@ export class DataWitness {
       if (failure?.kind === 'cross-slot') this.listener.shardsFound();
       if (this.#running !== running) return;
       if (this.pending) this.#failure = failure;
+      this.#failed = failure && { count: (this.#failed?.count ?? 0) + 1, last: failure };
       this.#endPending?.();
       this.#running = this.pending = this.#endPending = undefined;
       this.#scheduleNext();
@@ -261,7 +287,11 @@ export class DataWitness {
     if (this.#isCheckInDue) return this.#checkIn();
     const now = this.settings.clock.monotonic();
     if (this.rollCall) this.#timer.schedule(now + CHECK_IN_INTERVAL_MS);
-    if (!this.#isPaused) return;
+    if (this.rollCall && this.#failed) {
+      // Loading ends by itself, and the other instances then wait for this one.
+      return this.#timer.schedule(now + RETRY_BACKOFF.pauseMs(this.#isLoading ? 0 : this.#failed.count - 1));
+    }
+    if (!this.#pause) return;
     const soonest = now + ROLL_CALL_INTERVAL_MS;
     const isOverdue = this.#quarantineEndsAt <= now;
     this.#timer.schedule(this.rollCall?.mayEndEarly || isOverdue ? soonest : this.#quarantineEndsAt);
@@ -276,7 +306,7 @@ export class DataWitness {
     const isGuarded = occasion === 'guarded';
     const survives = [isGuarded || settings.waitsForReplicas, isGuarded || hasEachWrite].map(String);
     const keys = [markerName(settings.root), originName(settings.root), ...(rollCall?.keys ?? [])];
-    const checkIn = rollCall?.beginCheckIn();
+    const checkIn = rollCall?.beginCheckIn(this.#isLoading || this.listener.hasMetOutage());
     const args = [this.#known?.origin ?? '', ...survives, ...(checkIn ? [JSON.stringify(checkIn.argument)] : [])];
     const sighting = toSighting(await client.eval(this.#script, keys.length, ...keys, ...args));
     const { origin, roster } = sighting;
@@ -296,19 +326,37 @@ export class DataWitness {
 
   #learn(present: Sighting, loss: Loss | undefined): void {
     const { name, quarantineMs, clock, log } = this.settings;
-    const [known, wasPaused] = [this.#known, this.#isPaused];
+    const [known, earlierPause] = [this.#known, this.#pause];
     this.#known = present;
     if (quarantineMs === 0) return;
+    const now = clock.monotonic();
     const remainingMs = Math.min(Math.max(0, Number(present.marker) + quarantineMs - present.serverMs), quarantineMs);
-    this.#quarantineEndsAt = clock.monotonic() + remainingMs;
-    this.#isPaused = remainingMs > 0;
+    this.#quarantineEndsAt = now + remainingMs;
+    const isNew = loss !== undefined || present.marker !== known?.marker;
+    if (remainingMs === 0) this.#pause = undefined;
+    else if (isNew || !earlierPause) this.#pause = { seenAt: now, isExplained: false };
+    const reason = this.#takeReason();
+    const outlook = { mayEndEarly: this.rollCall?.mayEndEarly === true, reason };
     if (loss) {
-      this.#lossReportedAt = clock.monotonic();
-      log.lost(name, loss, remainingMs, this.listener.hasFallback(), this.rollCall?.mayEndEarly);
-    } else if (remainingMs > 0 && present.marker !== known?.marker) log.found(name, remainingMs);
-    if (!wasPaused || this.#isPaused) return;
+      this.#lossReportedAt = now;
+      log.lost(name, loss, remainingMs, this.listener.hasFallback(), outlook);
+    } else if (this.#pause && isNew) {
+      if (this.rollCall?.waitsForReturn) log.waitsForReturn(name, Math.min(RETURN_MS, remainingMs));
+      else log.found(name, remainingMs, outlook);
+    } else if (reason !== undefined) log.continues(name, reason);
+    if (!earlierPause || this.#pause) return;
     log.ended(name);
     this.listener.pauseEnded();
+  }
+
+  /** Returns why the pause takes longer than usual, once for each pause. */
+  #takeReason(): string | undefined {
+    const [pause, { rollCall }] = [this.#pause, this];
+    if (!pause || !rollCall || pause.isExplained) return undefined;
+    if (rollCall.mayEndEarly && this.settings.clock.monotonic() < pause.seenAt + OVERDUE_MS) return undefined;
+    const reason = rollCall.explainPause();
+    pause.isExplained = reason !== undefined;
+    return reason;
   }
 }
 

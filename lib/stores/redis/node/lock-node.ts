@@ -158,7 +158,9 @@ export interface QuarantineReply {
   readonly status: 'quarantined';
   readonly remainingMs: number;
   /** Whether a roll call can end it earlier. */
-  readonly mayEndEarly?: true;
+  readonly mayEndEarly?: boolean;
+  /** Whether a flush of a single Redis can be its cause. */
+  readonly mayFollowFlush?: boolean;
   /** Only for a `ping`: the time does not run yet, because only clients that write nothing have connected. */
   readonly isPending?: true;
 }

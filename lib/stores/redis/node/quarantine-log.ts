@@ -3,6 +3,13 @@ import { formatDuration } from '../../../common/format-duration.js';
 import type { Clock } from '../../../common/runtime.js';
 import { describeDataLoss } from '../../support/data-loss.js';
 
+/** What the roll call of a single Redis can do about a pause. */
+export interface Outlook {
+  readonly mayEndEarly: boolean;
+  /** Why it can't, as a text that follows "because". */
+  readonly reason: string | undefined;
+}
+
 /** Logs the quarantines of the nodes of one store. Those that are found at startup share one line. */
 export class QuarantineLog {
   /** When the quarantine of each node ends, on the monotonic clock. Undefined after the startup. */
@@ -15,9 +22,23 @@ export class QuarantineLog {
   ) {}
 
   /** Reports a quarantine whose cause this instance has not seen. */
-  found(node: string, remainingMs: number): void {
-    if (this.#foundAtStartup) this.#foundAtStartup.set(node, this.clock.monotonic() + remainingMs);
-    else this.#reportFound([node], remainingMs);
+  found(node: string, remainingMs: number, outlook?: Outlook): void {
+    const remark = describeOutlook(outlook);
+    if (this.#foundAtStartup && !remark) this.#foundAtStartup.set(node, this.clock.monotonic() + remainingMs);
+    else this.#reportFound([node], remainingMs, remark);
+  }
+
+  /** Reports a pause that a new instance has begun, because it can't know whether others hold locks. */
+  waitsForReturn(node: string, waitMs: number): void {
+    this.log(
+      `Redis node ${node} was down when an instance started, and may have forgotten locks. ` +
+        `It grants none for about ${formatDuration(waitMs)}, so that other instances can reclaim theirs.`,
+    );
+  }
+
+  /** Reports why a pause that could have ended early goes on. */
+  continues(node: string, reason: string): void {
+    this.log(`Redis node ${node} still grants no locks, because ${reason}.`);
   }
 
   /** Reports that a node lacks what this instance has known, or may do so. */
@@ -26,9 +47,9 @@ export class QuarantineLog {
     loss: 'all data' | 'latest writes',
     remainingMs: number,
     hasFallback: boolean,
-    mayEndEarly = false,
+    outlook?: Outlook,
   ): void {
-    const remark = mayEndEarly ? ' The pause ends sooner if all instances reclaim their locks.' : '';
+    const remark = describeOutlook(outlook);
     const pause = remainingMs > 0 ? ` ${this.#describePause('It grants', remainingMs)}${remark}` : '';
     const subject = `Redis node ${node}`;
     if (loss === 'latest writes')
@@ -59,13 +80,13 @@ export class QuarantineLog {
     if (ends?.size) this.#reportFound([...ends.keys()].sort(), Math.max(...ends.values()) - this.clock.monotonic());
   }
 
-  #reportFound(nodes: readonly string[], remainingMs: number): void {
+  #reportFound(nodes: readonly string[], remainingMs: number, remark = ''): void {
     const [subject, refusal] =
       nodes.length === 1
         ? [`Redis node ${nodes.join()} has`, 'It grants']
         : [`The Redis nodes ${nodes.join(', ')} have`, 'They grant'];
     this.log(
-      `${subject} started without data, or without the latest writes. ${this.#describePause(refusal, remainingMs)}`,
+      `${subject} started without data, or without the latest writes. ${this.#describePause(refusal, remainingMs)}${remark}`,
     );
   }
 
@@ -75,4 +96,9 @@ export class QuarantineLog {
     const advice = this.nodeCount > 1 ? " Nothing has to be repaired, but don't restart another node before that." : '';
     return `${refusal} no locks for ${duration}, until forgotten ones have expired at ${end}.${advice}`;
   }
+}
+
+function describeOutlook(outlook: Outlook | undefined): string {
+  if (outlook?.mayEndEarly) return ' The pause ends sooner if all instances reclaim their locks.';
+  return outlook?.reason === undefined ? '' : ` The pause can't end sooner, because ${outlook.reason}.`;
 }

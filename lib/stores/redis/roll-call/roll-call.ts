@@ -9,6 +9,7 @@ import { toReleasedValue, toText, unexpectedReply } from '../node/reply-parser.j
 import type { Subscriptions } from '../pubsub/subscriptions.js';
 import type { RedisClient } from '../redis-client.js';
 import { Grants, isReleased, type Grant } from './grants.js';
+import { explainFullPause, nameMissing, OWN_REASONS, type OwnReason } from './pause-reasons.js';
 import {
   JOINED,
   LEAVE,
@@ -22,7 +23,7 @@ import {
 } from './roster-lua.js';
 
 export interface RollCallSettings {
-  /** Unique across all processes. */
+  /** Unique across all processes, and without spaces. The log names a missing instance by it. */
   readonly id: string;
   readonly root: string;
   readonly quarantineMs: number;
@@ -53,6 +54,8 @@ export interface SentCheckIn {
   /** Whether this instance would have heard of each join from then on. */
   readonly wasListening: boolean;
   readonly messages: number;
+  /** Why its copy may lack instances. */
+  readonly gap: OwnReason | undefined;
 }
 
 export const CHECK_IN_INTERVAL_MS = 60_000;
@@ -88,6 +91,8 @@ export class RollCall {
   #hasClockOfServer = false;
   /** Whether the last two check-ins have both created the roster, as on a server that evicts it at once. */
   #losesRoster = false;
+  /** The `gap` of the copy that this instance has added to the present roster. */
+  #addedGap: OwnReason | undefined;
   #writeBack: { readonly origin: string; isDone: boolean } | undefined;
 
   constructor(
@@ -105,6 +110,25 @@ export class RollCall {
 
   get mayEndEarly(): boolean {
     return this.#copy?.roster.mayEndEarly === true;
+  }
+
+  get waitsForReturn(): boolean {
+    return this.#copy?.roster.waitsForReturn === true;
+  }
+
+  /** False if a restart is known to have caused the pause. */
+  get mayFollowFlush(): boolean {
+    return this.#copy?.roster.mayReclaim !== true;
+  }
+
+  /** Returns why the last check-in has not ended the pause, as a text that follows "because". */
+  explainPause(): string | undefined {
+    // With a fallback, no pause ends early.
+    if (!this.#copy || this.listener.hasFallback()) return undefined;
+    const { roster, origin } = this.#copy;
+    if (!roster.mayEndEarly) return explainFullPause(roster, origin, this.#addedGap);
+    const own = this.#findReasonNotToReport(origin);
+    return own ? OWN_REASONS[own] : nameMissing(roster, this.settings.id);
   }
 
   listen(subscriptions: Pick<Subscriptions, 'prefix' | 'subscribe' | 'hasSubscription' | 'isConfirmed'>): void {
@@ -132,21 +156,24 @@ export class RollCall {
     return true;
   }
 
-  beginCheckIn(): SentCheckIn {
+  /** @param hasMetOutage whether this instance has ever found the server down */
+  beginCheckIn(hasMetOutage: boolean): SentCheckIn {
     const { id, quarantineMs, clock } = this.settings;
     const copy = this.#copy;
     const at = now(clock);
     // The entry never gets shorter, because a lock that it covers may still be held.
     const leftMs = copy ? monotonicEnd(copy.sent.at, copy.sent.argument.lifetimeMs, at) - at.monotonic : 0;
-    const knowsAll = copy?.sent.wasListening && elapsed(clock, copy.sent.at) < FRESH_MS && !this.listener.hasFallback();
+    const [gap, hasFallback] = [this.#findGap(), this.listener.hasFallback()];
+    const knowsAll = copy && !gap && !hasFallback;
     const argument: CheckIn = {
       id,
       lifetimeMs: Math.ceil(Math.max(leftMs, FRESH_MS + Math.max(quarantineMs, this.#wantedMs))),
       quarantineMs,
       copy: [copy?.roster.ids, ...this.#heard.keys(), knowsAll ? '' : UNKNOWN].join(' '),
-      reportsFor: copy && this.#isReadyToReport(copy.origin) ? copy.origin : '',
+      reportsFor: copy && !hasFallback && !this.#findReasonNotToReport(copy.origin) ? copy.origin : '',
+      startedInOutage: hasMetOutage && !copy && quarantineMs > 0 && !hasFallback,
     };
-    return { argument, at, wasListening: this.#isListening(), messages: this.#messages };
+    return { argument, at, wasListening: this.#isListening(), messages: this.#messages, gap };
   }
 
   /** Returns whether `reclaim` must follow, before any other reply counts. */
@@ -154,6 +181,7 @@ export class RollCall {
     const isNewOrigin = origin !== this.#copy?.origin;
     this.#losesRoster = roster.isNew && this.#copy?.roster.isNew === true;
     this.#copy = { roster, origin, sent };
+    if (isNewOrigin) this.#addedGap = sent.gap;
     for (const [id, message] of this.#heard) if (message <= sent.messages) this.#heard.delete(id);
     if (this.covers(this.#wantedMs)) this.#wantedMs = 0;
     const mayReclaim = roster.mayReclaim && !this.listener.hasFallback();
@@ -200,11 +228,19 @@ export class RollCall {
     await this.client.eval(LEAVE, 1, rosterName(root), id);
   }
 
-  /** Whether each lock of this instance is reclaimed, released or expired, and everything else is written back. */
-  #isReadyToReport(origin: string): boolean {
-    if (this.#writeBack?.origin !== origin || !this.#writeBack.isDone || this.listener.hasFallback()) return false;
-    if (!this.#hasClockOfServer) return false;
-    return this.grants.findValid().every(({ reclaimedOn, state }) => reclaimedOn === origin && state !== 'marking');
+  #findGap(): OwnReason | undefined {
+    const sent = this.#copy?.sent;
+    if (!sent) return undefined;
+    if (elapsed(this.settings.clock, sent.at) >= FRESH_MS) return 'oldCopy';
+    return sent.wasListening ? undefined : 'noSubscription';
+  }
+
+  /** Undefined if each lock of this instance is reclaimed, released or expired, and everything else is written back. */
+  #findReasonNotToReport(origin: string): OwnReason | undefined {
+    if (this.#writeBack?.origin !== origin || !this.#writeBack.isDone) return 'writeBack';
+    if (!this.#hasClockOfServer) return 'clock';
+    const isSettled = ({ reclaimedOn, state }: Grant): boolean => reclaimedOn === origin && state !== 'marking';
+    return this.grants.findValid().every(isSettled) ? undefined : 'lock';
   }
 
   #findLocksToReclaim(origin: string): Grant[] {

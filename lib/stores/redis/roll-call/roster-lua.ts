@@ -7,6 +7,8 @@ import { CLOCK, fenceLifetime } from '../node/lua.js';
  * - `reported` has the instances that have reclaimed all their locks.
  * - `wasOpen` says that this origin may have granted locks, or was flushed. Its pause then allows no reclaim and no
  *   early end.
+ * - `waitsUntil` is set if a new instance has begun the pause, because it can't know whether the server was in use. No
+ *   report counts before that time, unless an instance that knew the earlier server returns.
  *
  * The origin is stored with a leading zero. Without that, or if the key `protocol` exists, 0.11.0 sets `hasOldRelease`
  * and ends no pause early. Only 0.11.0 reads that field, and a check-in keeps it.
@@ -16,8 +18,10 @@ import { CLOCK, fenceLifetime } from '../node/lua.js';
 export const UNKNOWN = '?';
 /** An instance that has only just heard of a join gets this time to add it to the roster. */
 export const SHORTEST_PAUSE_MS = 2000;
+/** How long a new instance waits for earlier ones. A client of ioredis pauses for up to 5 s before it connects again. */
+export const RETURN_MS = 6000;
 /** Each check-in reads and writes the whole roster. */
-const MOST_ENTRIES = 100;
+export const MOST_ENTRIES = 100;
 
 /** The messages on the channel of the roster begin with one of these. */
 export const JOINED = 'joined ';
@@ -34,12 +38,18 @@ export interface CheckIn {
   readonly copy: string;
   /** The origin on which the instance has nothing left to reclaim. Otherwise empty. */
   readonly reportsFor: string;
+  /** Whether the instance has started while the server was down, and has not checked in since. */
+  readonly startedInOutage: boolean;
 }
 
 /** What a check-in returns, as JSON. */
 export interface Roster {
   /** With spaces between them. */
   readonly ids: string;
+  /** Those that have not reported, while that keeps a pause. */
+  readonly missing: string;
+  /** Whether the pause only waits for instances that may have used an earlier server. */
+  readonly waitsForReturn: boolean;
   /** Whether this check-in has created the roster. */
   readonly isNew: boolean;
   readonly mayReclaim: boolean;
@@ -54,10 +64,19 @@ export interface Roster {
 export const CHECK_IN = `
 local me, oldRoster = cjson.decode(ARGV[4]), redis.call('GET', KEYS[3])
 local roster = oldRoster and cjson.decode(oldRoster) or { entries = {} }
-local isPaused = startedMs + me.quarantineMs > nowMs
 local hasChanged = knownData and ARGV[1] ~= origin
 local isFirstOnOrigin = roster.origin ~= origin
 if isFirstOnOrigin then roster.origin, roster.reported, roster.wasOpen = origin, {}, oldRun == run end
+if isFirstOnOrigin or (roster.waitsUntil or 0) <= nowMs then roster.waitsUntil = nil end
+if me.startedInOutage and isFirstOnOrigin and not roster.wasOpen and startedMs + me.quarantineMs <= nowMs then
+  -- The instances of a snapshot may have ended with the server. One that returns adds those that it knows.
+  startedMs, roster.entries, roster.waitsUntil = nowMs, {}, nowMs + ${RETURN_MS}
+elseif hasChanged and roster.waitsUntil then
+  -- This instance knows whether the server has lost anything.
+  if dataSince == tonumber(knownData) and not mayLackWrites then startedMs = 0 end
+  roster.waitsUntil = nil
+end
+local isPaused, waitsForReturn = startedMs + me.quarantineMs > nowMs, roster.waitsUntil ~= nil
 -- Without run ids, a restart can't be told from a flush.
 local mayBeFlushed = hasChanged and (not presentRun or knownRun == '-' or knownRun == presentRun)
 roster.wasOpen = roster.wasOpen or mayBeFlushed or not isPaused
@@ -75,15 +94,21 @@ enter(me.id, nowMs + me.lifetimeMs)
 -- These entries end with the pause. Otherwise each restart would revive a crashed instance.
 local pauseEndMs = math.max(startedMs, runSince) + me.quarantineMs
 if hasChanged then for id in string.gmatch(me.copy, '%S+') do enter(id, pauseEndMs) end end
-if mayBeFlushed or (isPaused and isFirstOnOrigin and not knownData) then enter('${UNKNOWN}', pauseEndMs) end
+local hasFoundPause = isPaused and isFirstOnOrigin and not knownData and not waitsForReturn
+if mayBeFlushed or hasFoundPause then enter('${UNKNOWN}', pauseEndMs) end
 
-roster.reported[me.id] = me.reportsFor == origin or nil
+roster.reported[me.id] = (me.reportsFor == origin and not waitsForReturn) or nil
 local mayEndEarly = not (roster.wasOpen or roster.entries['${UNKNOWN}'])
-local ids, isComplete = {}, mayEndEarly and nowMs >= startedMs + ${SHORTEST_PAUSE_MS}
+local ids, missing = {}, {}
 for id in pairs(roster.entries) do
-  ids[#ids + 1], isComplete = id, isComplete and roster.reported[id]
+  ids[#ids + 1] = id
+  if mayEndEarly and not roster.reported[id] then missing[#missing + 1] = id end
 end
-if isComplete then startedMs, roster.wasOpen, mayEndEarly = 0, true, false end
+if mayEndEarly and #missing == 0 and nowMs >= startedMs + ${SHORTEST_PAUSE_MS} then
+  startedMs, roster.wasOpen, mayEndEarly = 0, true, false
+end
+-- If the server restarts again now, a copy must not pass for the list of all instances.
+if waitsForReturn then ids[#ids + 1] = '${UNKNOWN}' end
 
 local written = redis.pcall('SET', KEYS[3], cjson.encode(roster))
 if type(written) == 'table' and written.err then
@@ -92,10 +117,13 @@ if type(written) == 'table' and written.err then
   written = redis.pcall('SET', KEYS[3], cjson.encode(roster))
   if type(written) == 'table' and written.err then return { written.err } end
 end
-if #joined > 0 then redis.pcall('PUBLISH', KEYS[3], '${JOINED}' .. table.concat(joined, ' ')) end
+-- An idle instance can still be connected to the earlier primary, which passes the message on as a replica.
+if #joined > 0 or isFirstOnOrigin then redis.pcall('PUBLISH', KEYS[3], '${JOINED}' .. table.concat(joined, ' ')) end
 storedOrigin = '0' .. origin
 rosterReply = cjson.encode({
   ids = table.concat(ids, ' '),
+  missing = table.concat(missing, ' '),
+  waitsForReturn = waitsForReturn,
   isNew = not oldRoster,
   mayReclaim = not roster.wasOpen,
   mayEndEarly = mayEndEarly,

@@ -8,6 +8,7 @@ import { connectRedis } from '../../../../lib/stores/redis/connect-redis.js';
 import { on } from '../../../support/clients/on-redis.js';
 import { eventually } from '../../../support/eventually.js';
 import { onTestFinished } from '../../../support/on-test-finished.js';
+import { RedisReplicas } from '../../../support/servers/redis-replicas.js';
 import { expectEarlyEnd, expectFullPause, open, readEntries, save, settle } from './instances.js';
 import { startProxy, startRedis, TTL_MS, type Instance } from './instances.js';
 
@@ -146,6 +147,29 @@ describe('The pause after a restart', () => {
     await server.restart();
     await expectEarlyEnd(instance);
     expect(await on(server, (redis) => redis.get('lock:roster'))).toContain('"hasOldRelease":true');
+  });
+
+  it('ends early after a switchover behind one address, although an instance is idle', async () => {
+    const group = await RedisReplicas.start();
+    onTestFinished(() => group.stop());
+    const [busy, idle] = [await open(group.url), await open(group.url)];
+    await idle.store.acquire('report', 'holder', TTL_MS);
+    await settle();
+    await group.switchOver();
+    await expectEarlyEnd(busy);
+    expect(await busy.ask('report')).toBe('busy');
+  });
+
+  it('ends early if idle clients without a ready check connect while Redis loads its snapshot', async () => {
+    const args: string[] = [];
+    const server = await startRedis({ args });
+    await on(server, (redis) => redis.mset(Array.from({ length: 1000 }, (_, index) => [`cache:${index}`, 1]).flat()));
+    const idle = await open({ port: server.port, host: '127.0.0.1', enableReadyCheck: false });
+    await settle();
+    await save(server);
+    args.push('--key-load-delay', '1000', '--loading-process-events-interval-bytes', '1024');
+    await server.restart();
+    await eventually(() => expect(idle.log.at(-1)).toContain('its pause has ended'));
   });
 
   it('ends for its observers if Redis comes back with a policy that allows no pause', async () => {

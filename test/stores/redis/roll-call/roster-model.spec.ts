@@ -21,11 +21,15 @@ function scriptAt(nowMs: number, run: number): string {
 function parse(reply: unknown): { readonly parts: string[]; readonly roster: Roster | undefined } {
   const parts = reply as string[];
   const roster = parts[5] === undefined ? undefined : (JSON.parse(parts[5]) as Roster);
-  return { parts: parts.slice(0, 5), roster: roster && { ...roster, ids: roster.ids.split(' ').sort().join(' ') } };
+  const sorted = (ids: string): string => ids.split(' ').sort().join(' ');
+  return {
+    parts: parts.slice(0, 5),
+    roster: roster && { ...roster, ids: sorted(roster.ids), missing: sorted(roster.missing) },
+  };
 }
 
 it('The check-in on a real server behaves like the model of the simulation', async () => {
-  let earlyEnds = 0;
+  let [earlyEnds, waits] = [0, 0];
   await on(await startRedis(), async (redis) => {
     for (let seed = 1; seed <= 10; seed++) {
       const prng = new Prng(seed);
@@ -45,14 +49,16 @@ it('The check-in on a real server behaves like the model of the simulation', asy
           quarantineMs: prng.chance(0.03) ? 0 : 30_000,
           copy: roster?.ids ?? '?',
           reportsFor: prng.chance(0.8) ? origin : '',
+          startedInOutage: origin === '' && prng.chance(0.7),
         };
-        const args = [origin, 'false', 'false', JSON.stringify(checkIn)];
+        const args = [origin, 'false', String(prng.chance(0.2)), JSON.stringify(checkIn)];
         const script = scriptAt(nowMs, run);
         const real = parse(await redis.eval(script, KEYS.length, ...KEYS, ...args));
         expect(real).toEqual(parse(model.eval(script, KEYS, args)));
+        if (real.roster?.waitsForReturn) waits++;
         known.set(id, { origin: real.parts[1]!, roster: real.roster });
       };
-      const weights = { 'check-in': 80, restart: 5, flush: 1, snapshot: 3, 'long wait': 3, newcomer: 1 };
+      const weights = { 'check-in': 80, restart: 5, flush: 1, snapshot: 3, 'long wait': 3, newcomer: 6 };
       const pick = prng.weightedPicker(weights);
       await load([]);
       for (let step = 0; step < STEPS; step++) {
@@ -73,5 +79,5 @@ it('The check-in on a real server behaves like the model of the simulation', asy
       earlyEnds += model.earlyEnds;
     }
   });
-  expect(earlyEnds).toBeGreaterThan(5);
+  expect(Math.min(earlyEnds, waits)).toBeGreaterThan(5);
 });

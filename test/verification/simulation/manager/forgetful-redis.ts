@@ -129,6 +129,8 @@ export class WitnessConnection extends NodeConnection {
       {
         hasFallback: () => false,
         fallbackNoticesRestart: () => false,
+        hasMetOutage: () => false,
+        serverDemoted: () => undefined,
         shardsFound: () => undefined,
         pauseEnded: () => undefined,
         writeBack: async () => undefined,

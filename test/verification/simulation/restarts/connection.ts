@@ -13,6 +13,8 @@ import type { Variant } from './scenarios.js';
 
 export interface ConnectionSettings {
   readonly quarantineMs: number;
+  /** Whether the server was down when the instance started. */
+  readonly hasMetOutage: boolean;
   readonly variant: Variant | undefined;
 }
 
@@ -75,6 +77,8 @@ export class Connection implements LockNode {
       {
         hasFallback: () => false,
         fallbackNoticesRestart: () => false,
+        hasMetOutage: () => settings.hasMetOutage,
+        serverDemoted: ignore,
         shardsFound: ignore,
         pauseEnded: ignore,
         writeBack: async () => undefined,

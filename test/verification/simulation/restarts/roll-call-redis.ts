@@ -7,6 +7,7 @@ import {
   LEFT,
   PUBLISH,
   RECLAIM,
+  RETURN_MS,
   SHORTEST_PAUSE_MS,
   UNKNOWN,
 } from '../../../../lib/stores/redis/roll-call/roster-lua.js';
@@ -21,6 +22,7 @@ interface StoredRoster {
   origin?: string;
   reported: Set<string>;
   wasOpen: boolean;
+  waitsUntil?: number | undefined;
 }
 
 /** The keys beside the locks. */
@@ -35,6 +37,8 @@ interface Comparison {
   readonly origin: string;
   readonly runSince: number;
   readonly known: string;
+  /** Whether the instance knows that the server has kept each write. */
+  readonly hasLostNothing: boolean;
 }
 
 /** One Redis with a roll call: the effects of the scripts in quarantine-lua.ts and roster-lua.ts, in memory. */
@@ -85,7 +89,11 @@ export class RollCallRedis extends ModelNode {
     if (script === RECLAIM) return this.#reclaim(keys, args);
     if (script === PUBLISH) return this.variant === 'forced releases are silent' || this.#publish(args[0]!);
     if (script === LEAVE) return this.#data.roster?.entries.delete(args[0]!) && this.#publish(LEFT);
-    return this.#compare(args[0]!, args[3] === undefined ? undefined : (JSON.parse(args[3]) as CheckIn));
+    return this.#compare(
+      args[0]!,
+      args[2] === 'true',
+      args[3] === undefined ? undefined : (JSON.parse(args[3]) as CheckIn),
+    );
   }
 
   #remainingQuarantine(known: string, quarantineMs: number): number {
@@ -96,38 +104,49 @@ export class RollCallRedis extends ModelNode {
     return Math.max(1, this.#data.marker + quarantineMs - this.clock());
   }
 
-  #compare(known: string, checkIn: CheckIn | undefined): string[] {
+  #compare(known: string, survivesRestart: boolean, checkIn: CheckIn | undefined): string[] {
     const [data, now, run] = [this.#data, this.clock(), this.#run.toString(16)];
     let marker = data.marker ?? -now;
     const dataSince = data.origin?.dataSince ?? Math.abs(marker);
     let runSince = data.origin?.run === run ? data.origin.runSince : now;
-    let isReplaced = false;
+    let mayLackWrites = false;
     if (known !== '') {
       const [knownData, knownRun, knownRunSince] = known.split(' ');
-      isReplaced = run !== knownRun || runSince > Number(knownRunSince);
+      const isReplaced = run !== knownRun || runSince > Number(knownRunSince);
       if (isReplaced && runSince <= Number(knownRunSince)) runSince = now;
+      mayLackWrites = isReplaced && !survivesRestart;
       if (dataSince > Number(knownData)) marker = Math.max(marker, dataSince);
-      if (dataSince < Number(knownData) || isReplaced) marker = Math.max(marker, runSince);
+      if (dataSince < Number(knownData) || mayLackWrites) marker = Math.max(marker, runSince);
     }
     const origin = `${dataSince} ${run} ${runSince}`;
     data.marker = marker;
-    const roster = checkIn ? [JSON.stringify(this.#checkIn(checkIn, { origin, runSince, known }))] : [];
+    const hasLostNothing = known.startsWith(`${dataSince} `) && !mayLackWrites;
+    const roster = checkIn ? [JSON.stringify(this.#checkIn(checkIn, { origin, runSince, known, hasLostNothing }))] : [];
     data.origin = { dataSince, run, runSince };
-    return [String(data.marker), origin, String(now), String(isReplaced), 'false', ...roster];
+    return [String(data.marker), origin, String(now), String(mayLackWrites), 'false', ...roster];
   }
 
-  #checkIn(me: CheckIn, { origin, runSince, known }: Comparison): Roster {
+  #checkIn(me: CheckIn, { origin, runSince, known, hasLostNothing }: Comparison): Roster {
     const { variant } = this;
     const [data, now, run] = [this.#data, this.clock(), this.#run.toString(16)];
-    const startedMs = data.marker!;
     const isNew = !data.roster;
     const roster = (data.roster ??= { entries: new Map(), reported: new Set(), wasOpen: false });
     const { entries, reported } = roster;
-    const isPaused = startedMs + me.quarantineMs > now;
     const hasChanged = known !== '' && known !== origin;
     const isFirstOnOrigin = roster.origin !== origin;
     if (isFirstOnOrigin && variant !== 'reports of a snapshot count') reported.clear();
     if (isFirstOnOrigin) Object.assign(roster, { origin, wasOpen: data.origin?.run === run });
+    if (isFirstOnOrigin || (roster.waitsUntil ?? 0) <= now) roster.waitsUntil = undefined;
+    const mayBeInUse = me.startedInOutage && isFirstOnOrigin && !roster.wasOpen;
+    if (mayBeInUse && data.marker! + me.quarantineMs <= now && variant !== 'a new instance does not wait') {
+      [data.marker, roster.waitsUntil] = [now, now + RETURN_MS];
+      if (variant !== 'a new instance waits for a stored roster') entries.clear();
+    } else if (hasChanged && roster.waitsUntil !== undefined) {
+      if (hasLostNothing || variant === 'each return ends the wait at once') data.marker = 0;
+      roster.waitsUntil = undefined;
+    }
+    const startedMs = data.marker!;
+    const [isPaused, waitsForReturn] = [startedMs + me.quarantineMs > now, roster.waitsUntil !== undefined];
     const mayBeFlushed = hasChanged && known.split(' ')[1] === run;
     roster.wasOpen ||= mayBeFlushed || !isPaused;
 
@@ -141,19 +160,24 @@ export class RollCallRedis extends ModelNode {
     const pauseEndMs = Math.max(startedMs, runSince) + me.quarantineMs;
     if (hasChanged && variant !== 'copies are not merged')
       for (const id of me.copy.match(/\S+/g) ?? []) enter(id, pauseEndMs);
-    if (mayBeFlushed || (isPaused && isFirstOnOrigin && known === '')) enter(UNKNOWN, pauseEndMs);
+    if (mayBeFlushed || (isPaused && isFirstOnOrigin && known === '' && !waitsForReturn)) enter(UNKNOWN, pauseEndMs);
 
-    if (me.reportsFor === origin || variant === 'reports first') reported.add(me.id);
+    const countsReports = !waitsForReturn || variant === 'reports count during the wait';
+    if ((me.reportsFor === origin && countsReports) || variant === 'reports first') reported.add(me.id);
     else reported.delete(me.id);
     let mayEndEarly = !roster.wasOpen && !entries.has(UNKNOWN);
-    if (mayEndEarly && now >= startedMs + SHORTEST_PAUSE_MS && entries.keys().every((id) => reported.has(id))) {
+    const missing = [...entries.keys()].filter((id) => mayEndEarly && !reported.has(id));
+    if (mayEndEarly && missing.length === 0 && now >= startedMs + SHORTEST_PAUSE_MS) {
       [data.marker, roster.wasOpen, mayEndEarly] = [0, true, false];
       this.earlyEnds++;
     }
-    if (joined.length > 0 && variant !== 'joins are silent') this.#publish(JOINED + joined.join(' '));
+    if ((joined.length > 0 || isFirstOnOrigin) && variant !== 'joins are silent')
+      this.#publish(JOINED + joined.join(' '));
     // With this variant, the pause ends before the reclaim arrives.
     const mayReclaim = !roster.wasOpen && variant !== 'reports first' && variant !== 'nothing is reclaimed';
-    return { ids: [...entries.keys()].join(' '), isNew, mayReclaim, mayEndEarly };
+    const isIncomplete = waitsForReturn && variant !== 'a copy from the wait is complete';
+    const ids = [...entries.keys(), ...(isIncomplete ? [UNKNOWN] : [])].join(' ');
+    return { ids, missing: missing.join(' '), waitsForReturn, isNew, mayReclaim, mayEndEarly };
   }
 
   #reclaim([, , ...names]: readonly string[], [origin, quarantineMs, , ...locks]: readonly string[]): string {

@@ -8,6 +8,9 @@ export type Fault =
   | 'freeze'
   | 'cut'
   | 'join'
+  | 'join in outage'
+  | 'join in crash loop'
+  | 'reboot'
   | 'leave'
   | 'crash'
   | 'force';
@@ -20,6 +23,11 @@ export type Variant =
   | 'joins are silent'
   | 'entries last 150 s'
   | 'no check-in without a quarantine'
+  | 'a new instance does not wait'
+  | 'reports count during the wait'
+  | 'each return ends the wait at once'
+  | 'a copy from the wait is complete'
+  | 'a new instance waits for a stored roster'
   | 'minHold is forgotten'
   | 'forced releases are silent'
   | 'nothing is reclaimed';
@@ -55,6 +63,7 @@ const ALL: readonly Fault[] = [
   'cut',
   'join',
   'join',
+  'join in outage',
   'leave',
   'crash',
   'force',
@@ -95,8 +104,36 @@ const LONG_LEASE: Scenario = {
   gapsMs: [250_000, 400_000],
   ttls: [300_000],
 };
+const EARLY_START: Scenario = {
+  ...USUAL,
+  name: 'roll call with healthy instances that start while Redis is down',
+  faults: ['join in outage', 'snapshot', 'leave'],
+  isSmooth: true,
+};
+const CRASH_LOOP: Scenario = {
+  ...USUAL,
+  name: 'roll call with an instance that starts while Redis keeps crashing',
+  faults: ['join in crash loop', 'leave'],
+  gapsMs: [100_000, 1000],
+};
+const REBOOT: Scenario = {
+  ...USUAL,
+  name: 'roll call with healthy instances that start again together with Redis',
+  faults: ['snapshot', 'reboot'],
+  isSmooth: true,
+};
 
-export const SCENARIOS: readonly Scenario[] = [SMOOTH, CHANGING, FAILING, WITHOUT_PAUSE, NEWCOMER, LONG_LEASE];
+export const SCENARIOS: readonly Scenario[] = [
+  SMOOTH,
+  CHANGING,
+  FAILING,
+  WITHOUT_PAUSE,
+  NEWCOMER,
+  LONG_LEASE,
+  EARLY_START,
+  CRASH_LOOP,
+  REBOOT,
+];
 
 function mutation(variant: Variant, scenario: Scenario, breaks = 'two holders'): Mutated<Scenario> {
   return { ...scenario, name: `roll call: ${variant}`, variant, breaks };
@@ -110,6 +147,11 @@ export const MUTATIONS: readonly Mutated<Scenario>[] = [
   mutation('joins are silent', NEWCOMER),
   mutation('entries last 150 s', LONG_LEASE),
   mutation('no check-in without a quarantine', WITHOUT_PAUSE),
+  mutation('a new instance does not wait', { ...CHANGING, faults: EARLY_START.faults }),
+  mutation('reports count during the wait', { ...CHANGING, faults: EARLY_START.faults }),
+  mutation('each return ends the wait at once', { ...CHANGING, faults: EARLY_START.faults }),
+  mutation('a copy from the wait is complete', CRASH_LOOP),
+  mutation('a new instance waits for a stored roster', REBOOT, 'a pause has lasted'),
   mutation('minHold is forgotten', SMOOTH, 'minHold'),
   mutation('forced releases are silent', { ...CHANGING, faults: ['restart', 'force'] }, 'forced release'),
 ];

@@ -39,6 +39,8 @@ const FAULTS_PER_RUN = 20;
 /** Each fault has taken effect by then. */
 const SHORTEST_GAP_MS = 100;
 const LONGEST_RECONNECT_MS = 300;
+/** The longest pause of a client of the application before it connects again. */
+const SLOW_RECONNECT_MS = 5000;
 const MOST_INSTANCES = 5;
 /** Shorter than an entry of the roster lasts after its last check-in. */
 const SHORT_ABSENCE_MS = 40_000;
@@ -108,15 +110,16 @@ class Simulation {
   #injectFault(faultsLeft: number): void {
     const prng = this.#prng;
     const { isSmooth, faults, gapsMs } = this.scenario;
-    if (isSmooth && !this.#isOpen) this.#report('a pause has lasted for 5 s after Redis was back');
+    if (isSmooth && !this.#isOpen) this.#report('a pause has lasted although each instance was back');
     if (faultsLeft === 0) return void (this.#isOver = true);
     const index = gapsMs ? (FAULTS_PER_RUN - faultsLeft) % faults.length : prng.below(faults.length);
     const fault = faults[index]!;
     this.#trace(fault);
     this.#inject(fault);
     const longestMs = gapsMs?.[index] ?? prng.pick([500, 5000, this.#ttlMs, 2 * this.#ttlMs]);
+    const waitMs = fault === 'join in outage' || fault === 'reboot' ? 2000 : 0;
     const gapMs = isSmooth
-      ? prng.between(6500, 15_000)
+      ? waitMs + prng.between(6500, 15_000)
       : prng.between(gapsMs ? longestMs / 2 : SHORTEST_GAP_MS, longestMs);
     this.#timeline.schedule(gapMs, () => this.#injectFault(faultsLeft - 1));
   }
@@ -142,6 +145,12 @@ class Simulation {
         return victim && this.#disconnect(victim, absenceMs);
       case 'join':
         return this.#join();
+      case 'join in outage':
+        return this.#joinInOutage(false);
+      case 'join in crash loop':
+        return this.#joinInOutage(true);
+      case 'reboot':
+        return this.#reboot();
       case 'leave':
         return victim && this.#close(victim);
       case 'crash':
@@ -185,12 +194,32 @@ class Simulation {
     if (isHeard && this.#isLossNoticed && this.#instances.length < MOST_INSTANCES) this.#start();
   }
 
+  /** The new instance is often the first to find Redis back. The first instance follows within the pause of its client. */
+  #joinInOutage(crashesAgain: boolean): void {
+    const [timeline, prng, earlier] = [this.#timeline, this.#prng, [...this.#instances]];
+    if (!earlier[0]!.connection.isListening || !this.#isOpen || earlier.length >= MOST_INSTANCES) return;
+    const downMs = prng.between(SHORTEST_GAP_MS, 1000);
+    this.#restart(downMs);
+    for (const instance of earlier) this.#disconnect(instance, downMs + prng.between(0, SLOW_RECONNECT_MS));
+    this.#start();
+    if (crashesAgain) timeline.schedule(downMs + 2 * LONGEST_RECONNECT_MS, () => this.#restart(0));
+  }
+
+  #reboot(): void {
+    for (const instance of [...this.#instances]) this.#remove(instance);
+    // No instance is left that knows of these locks, their `minHold` or their tokens.
+    this.#holdings.clear();
+    this.#restart(this.#prng.between(SHORTEST_GAP_MS, 1000));
+    for (let count = 0; count < 3; count++) this.#start();
+  }
+
   #start(): void {
     const [timeline, prng] = [this.#timeline, this.#prng];
     const kind = this.#started++ % 2 === 1 ? this.scenario.others : undefined;
     const process = new SimulatedProcess(`p${this.#started}`, 1 + prng.between(-0.004, 0.004), timeline, prng);
     const quarantineMs = kind === 'quarantine: 0' ? 0 : this.#ttlMs;
-    const settings = { quarantineMs, variant: this.scenario.variant };
+    const hasMetOutage = this.#downUntil > timeline.nowMs;
+    const settings = { quarantineMs, hasMetOutage, variant: this.scenario.variant };
     const connection = new Connection(this.redis, process, settings, timeline, prng);
     const store = new RedlockStore(
       [connection],
@@ -209,7 +238,8 @@ class Simulation {
     };
     this.#instances.push(instance);
     this.#trace(`${process.name} starts ${kind ?? ''}`);
-    connection.open();
+    if (hasMetOutage) this.#reconnect(instance);
+    else connection.open();
     process.run(() => void this.#work(instance));
   }
 

@@ -12,7 +12,14 @@ import { MARKS, NO, request, ROOT, settableClock, YES } from './requests.js';
 // These tests have the decisions of one instance. `stores/redis/roll-call` has the whole protocol on real servers.
 
 const ROSTER = rosterName(ROOT);
-const USUAL: Roster = { ids: 'me other', isNew: false, mayReclaim: false, mayEndEarly: false };
+const USUAL: Roster = {
+  ids: 'me other',
+  missing: '',
+  waitsForReturn: false,
+  isNew: false,
+  mayReclaim: false,
+  mayEndEarly: false,
+};
 
 /** Returns an instance that listens, and has checked in at the time 0. */
 function start({ hasFallback = false } = {}) {
@@ -32,10 +39,10 @@ function start({ hasFallback = false } = {}) {
     isConfirmed: (channel) => !unconfirmed.has(channel),
   });
   const publish = (message: string | undefined) => channels.get(ROSTER)!(message);
-  const next = () => rollCall.beginCheckIn().argument;
+  const next = () => rollCall.beginCheckIn(false).argument;
   /** Returns whether a reclaim must follow. */
   function checkIn(origin = 'first', roster: Partial<Roster> = {}, skewMs = 0): boolean {
-    const sent = rollCall.beginCheckIn();
+    const sent = rollCall.beginCheckIn(false);
     rollCall.compareClock(sent, clock.ms + skewMs);
     return rollCall.checkedIn(sent, origin, { ...USUAL, ...roster }, origin !== 'first');
   }
@@ -60,7 +67,7 @@ const idsOf = ({ copy }: { copy: string }): string[] => copy.split(' ').filter(B
 describe('The copy of the roster', () => {
   it('has a joined instance until a check-in that began after its message has answered', () => {
     const { checkIn, listener, next, publish, rollCall } = start();
-    const earlier = rollCall.beginCheckIn();
+    const earlier = rollCall.beginCheckIn(false);
     publish(`${JOINED}new newer`);
     rollCall.checkedIn(earlier, 'first', USUAL, false);
     expect(idsOf(next())).toEqual(['me', 'other', 'new', 'newer']);
@@ -112,7 +119,7 @@ describe('The entry of an instance', () => {
 
   it('is still extended if an earlier check-in answers first', () => {
     const { next, rollCall } = start();
-    const earlier = rollCall.beginCheckIn();
+    const earlier = rollCall.beginCheckIn(false);
     rollCall.extendEntry(600_000);
     rollCall.checkedIn(earlier, 'first', USUAL, false);
     expect(next().lifetimeMs).toBe(720_000);
@@ -227,5 +234,39 @@ describe('After a restart, an instance', () => {
     await restart();
     const objections = [before, rollCall.stamp()].map((stamp) => rollCall.findObjection(sent, reply, stamp)?.kind);
     expect(objections).toEqual([isRepeated ? 'restarted' : undefined, undefined]);
+  });
+});
+
+describe('The reason for a long pause', () => {
+  const FULL = { mayReclaim: true, mayEndEarly: false, ids: `me ${UNKNOWN}` };
+  const OPEN = { mayReclaim: true, mayEndEarly: true };
+  const MANY = Array.from({ length: 100 }, (_, index) => `pod-${index}`).join(' ');
+  const nothing = (): void => undefined;
+
+  it.each<[string, Partial<Roster>, (world: World) => unknown]>([
+    ['Redis was flushed', {}, nothing],
+    ['not all instances that may hold locks are known', FULL, nothing],
+    ['more than 100 instances', { ...FULL, ids: `${MANY} ${UNKNOWN}` }, nothing],
+    ['has not reached Redis for a long time', FULL, ({ clock }) => (clock.ms = 120_000)],
+    ["can't subscribe", FULL, ({ checkIn, unconfirmed }) => (unconfirmed.add(ROSTER), checkIn())],
+    ['has a reader', OPEN, ({ send }) => send(request('share'), YES)],
+    ['has not written the history', OPEN, ({ listener }) => listener.writeBack.mockRejectedValue(new Error('down'))],
+    ['the instance other has not reported', { ...OPEN, missing: 'me other' }, nothing],
+    ['the instances a, b, c and 2 more have not reported', { ...OPEN, missing: 'e d c b a' }, nothing],
+  ])('says "%s"', async (text, roster, step) => {
+    const world = start();
+    step(world);
+    world.checkIn('second', roster);
+    await setImmediate();
+    expect(world.rollCall.explainPause()).toContain(text);
+  });
+
+  it('names the clock of this instance, and a server without a run id', async () => {
+    const { checkIn, rollCall } = start();
+    checkIn('second', OPEN, 5000);
+    await setImmediate();
+    expect(rollCall.explainPause()).toContain('the clock of this instance');
+    checkIn('1 - 1');
+    expect(rollCall.explainPause()).toContain('run_id');
   });
 });
