@@ -1,3 +1,4 @@
+import { Backoff } from '../../../common/backoff.js';
 import { runInBackground, type Timers } from '../../../common/runtime.js';
 import { followLogin, reconnectAfterFailover, timeoutsForCopy } from '../node/connection.js';
 import { HangDetector } from '../node/hang-detector.js';
@@ -11,6 +12,10 @@ interface Subscriber extends RedisClient {
 }
 
 const NEW_LOGIN_REFUSED = 'new connections need the present password in the `options.password` of the client';
+const CLOSED_AT_SUBSCRIBE = 'it closes the connection at SUBSCRIBE, as some proxies do';
+/** A restart can close a connection at that moment too, but not this often in a row. */
+const MOST_CLOSES = 3;
+const RETRY_BACKOFF = new Backoff(1000, 60_000);
 
 /** Undefined: messages may have been lost, since the subscription is new or was interrupted. */
 export type MessageListener = (message: string | undefined) => void;
@@ -26,12 +31,18 @@ export class Subscriptions {
   #stopReconnecting: (() => void) | undefined;
   #hangDetector: HangDetector | undefined;
   #isClosed = false;
+  /** Whether the present connection has sent SUBSCRIBE, and has got no reply to any. */
+  #awaitsReply = false;
+  /** The connections in a row that were closed in that state. */
+  #closes = 0;
+  /** Set while no connection is opened because of those. */
+  #cancelRetry: (() => void) | undefined;
   readonly #firstAttempt = Promise.withResolvers<void>();
 
   constructor(
     private readonly client: RedisClient,
     private readonly timers: Timers,
-    /** Called when the user may not subscribe, or when the server refuses the login of this connection alone. */
+    /** Called when the server refuses subscriptions, or the login of this connection alone. */
     private readonly onDenied: (reason: string) => void = () => undefined,
   ) {
     this.prefix = keyPrefixOf(client);
@@ -71,7 +82,7 @@ export class Subscriptions {
    * tells them to leave, because they send no command that a replica refuses.
    */
   followClient(): void {
-    if (!this.#subscriber) for (const channel of this.#listeners.keys()) void this.#sendSubscribe(channel);
+    if (!this.#subscriber) this.#reconnect();
     // The client of a Cluster moves its subscriptions itself.
     if (this.#subscriber?.status !== 'ready' || this.#subscriber.isCluster) return;
     this.#confirmed.clear();
@@ -86,6 +97,7 @@ export class Subscriptions {
   close(): void {
     this.#isClosed = true;
     this.#listeners.clear();
+    this.#cancelRetry?.();
     this.#disconnect();
   }
 
@@ -99,18 +111,36 @@ export class Subscriptions {
     if (subscriber.isCluster) this.client.off('-node', this.#followCluster);
     this.client.off(endOf(this.client), this.#disconnect);
     this.#subscriber = undefined;
+    this.#awaitsReply = false;
     this.#confirmed.clear();
     this.#stopReconnecting?.();
     this.#hangDetector?.stop();
     subscriber.disconnect();
   };
 
+  readonly #reconnect = (): void => {
+    this.#cancelRetry?.();
+    this.#cancelRetry = undefined;
+    if (this.client.status !== 'ready') return;
+    for (const channel of this.#listeners.keys()) void this.#sendSubscribe(channel);
+  };
+
+  /** Each of these connections has got ready, so the client itself would replace it at once, and without end. */
+  #closedAtSubscribe(): void {
+    if (++this.#closes < MOST_CLOSES) return;
+    this.#disconnect();
+    this.#cancelRetry = this.timers.start(this.#reconnect, RETRY_BACKOFF.pauseMs(this.#closes - MOST_CLOSES));
+    this.onDenied(CLOSED_AT_SUBSCRIBE);
+  }
+
   /** Subscribes to one channel at a time, because the user may have access to only some of them. */
   async #sendSubscribe(channel: string): Promise<void> {
     const subscriber = (this.#subscriber ??= runInBackground(() => this.#connect()));
     if (subscriber?.status !== 'ready') return;
+    this.#awaitsReply ||= this.#confirmed.size === 0;
     await subscriber.subscribe(channel).then(
       (count) => {
+        this.#replyArrived();
         const listener = this.#listeners.get(channel);
         // The server replies with the number of subscriptions. Any other reply does not confirm this one.
         if (!listener || !(Number(count) > 0)) return;
@@ -120,15 +150,21 @@ export class Subscriptions {
       },
       // Without a subscription, waiting callers poll. After a lost connection, `ready` subscribes again.
       (error: unknown) => {
-        const { reason, kind } = classify(error);
+        const { reason, kind, serverCode } = classify(error);
+        if (serverCode !== undefined) this.#replyArrived();
         if (kind === 'permission') this.onDenied(reason);
       },
     );
   }
 
+  #replyArrived(): void {
+    this.#awaitsReply = false;
+    this.#closes = 0;
+  }
+
   #connect(): Subscriber | undefined {
     const { client } = this;
-    if (this.#isClosed || !client.duplicate) return undefined;
+    if (this.#isClosed || this.#cancelRetry || !client.duplicate) return undefined;
     const options = { autoResubscribe: false, autoResendUnfulfilledCommands: false, lazyConnect: false };
     const subscriber = (
       client.isCluster ? client.duplicate([], options) : client.duplicate({ ...timeoutsForCopy(client), ...options })
@@ -149,7 +185,10 @@ export class Subscriptions {
     subscriber.on('message', (channel: string, message: string) => this.#listeners.get(channel)?.(message));
     subscriber.on('close', () => {
       this.#firstAttempt.resolve();
-      if (subscriber === this.#subscriber) this.#confirmed.clear();
+      if (subscriber !== this.#subscriber) return;
+      this.#confirmed.clear();
+      if (this.#awaitsReply) this.#closedAtSubscribe();
+      this.#awaitsReply = false;
     });
     subscriber.on('ready', () => {
       const attempts = [...this.#listeners.keys()].map((channel) => this.#sendSubscribe(channel));

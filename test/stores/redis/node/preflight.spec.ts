@@ -111,6 +111,28 @@ describe('A server that is listed twice', () => {
   });
 });
 
+describe('A user without the dangerous commands', () => {
+  async function connect(options: object = {}, rules: string[] = []): Promise<RedlockStore> {
+    const user = await setUser(servers[0]!, ['~*', '&*', '+@all', '-@dangerous', ...rules]);
+    const nodes = [{ host: '127.0.0.1', port: servers[0]!.port, enableReadyCheck: false, ...user }];
+    const store = await connectRedis({ nodes, ttlMs: TTL_MS, nodeTimeout: '5s', ...options });
+    ends.push(() => store.close());
+    return store;
+  }
+
+  it('is refused at startup, because only INFO shows a restart from a snapshot', async () => {
+    await expect(connect()).rejects.toThrow(/`\+info`.*`quarantine: 0`/);
+  });
+
+  it.each([
+    [{ quarantine: 0 }, []],
+    [{ readOnly: true }, []],
+    [{}, ['+info']],
+  ])('is accepted with the options %j and the further rules %j', async (options, rules) => {
+    expect(await (await connect(options, rules)).inspect('key')).toEqual({ locked: false });
+  });
+});
+
 const WITHOUT_CLUSTER = ['~*', '&*', '+@all', '-cluster'];
 
 const withHashTag = ({ port }: RedisServer) => ({ host: '127.0.0.1', port, keyPrefix: '{app}:' });

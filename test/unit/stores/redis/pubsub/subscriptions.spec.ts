@@ -259,3 +259,41 @@ describe('The notifications about releases', () => {
     expect(listener.mock.calls).toEqual([['during']]);
   });
 });
+
+describe('A connection that is closed at SUBSCRIBE', () => {
+  function start() {
+    const [runtime, connections, onDenied] = [new ManualRuntime(), [] as Subscriber[], jest.fn()];
+    const duplicate = (): Subscriber => connections[connections.push(new Subscriber()) - 1]!;
+    const subscriptions = new Subscriptions(fakeIoredis({ duplicate }), runtime.timers, onDenied);
+    subscriptions.subscribe('c', () => undefined);
+    async function close(reply: Promise<number> = new Promise(() => undefined)): Promise<void> {
+      const subscriber = connections.at(-1)!;
+      subscriber.reply = reply;
+      await subscriber.become('ready');
+      await settled();
+      await subscriber.loseConnection();
+    }
+    return { runtime, connections, onDenied, subscriptions, close };
+  }
+
+  it('is reported at the third time, and then replaced after growing pauses, also if calls wait', async () => {
+    const { runtime, connections, onDenied, subscriptions, close } = start();
+    for (let count = 0; count < 2; count++) await close();
+    expect(onDenied).not.toHaveBeenCalled();
+    for (const [index, pauseMs] of [1000, 2000, 4000].entries()) {
+      await close();
+      subscriptions.subscribe(`key ${index}`, () => undefined);
+      await runtime.advance(pauseMs - 1);
+      expect(connections).toHaveLength(index + 1);
+      await runtime.advance(1);
+      expect(connections).toHaveLength(index + 2);
+    }
+    expect(onDenied).toHaveBeenCalledWith(expect.stringContaining('SUBSCRIBE'));
+  });
+
+  it('counts only if that happens in a row', async () => {
+    const { onDenied, close } = start();
+    for (let count = 0; count < 6; count++) await close(count % 3 === 2 ? Promise.resolve(1) : undefined);
+    expect(onDenied).not.toHaveBeenCalled();
+  });
+});
