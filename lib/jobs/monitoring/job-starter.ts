@@ -4,7 +4,7 @@ import type { OwnJob } from '../own-jobs.js';
 import { findObstacle } from '../planning/incomplete-run.js';
 import { IDLE_CHECK_MS } from '../schedule/job-periods.js';
 import { type Plan } from '../planning/job-planner.js';
-import { recordIdOf, type Obstacle } from '../record/job-record.js';
+import { findTime, recordIdOf, type Obstacle } from '../record/job-record.js';
 import { blocked } from '../record/job-transitions.js';
 import { isKeptByJob } from '../running/own-min-hold.js';
 import type { SharedState } from '../running/run-steps.js';
@@ -35,7 +35,7 @@ export class JobStarter {
    */
   async act({ id }: KnownJob, { start, due }: Plan): Promise<boolean> {
     const own = this.jobs.ownJobs.find(id);
-    if (!own || !(start ?? due) || !(await this.canStart(own)) || this.jobs.stopped.aborted) {
+    if (!own || !(start ?? due) || !(await this.canStart(own, start)) || this.jobs.stopped.aborted) {
       this.#waits.delete(id);
       return false;
     }
@@ -46,8 +46,9 @@ export class JobStarter {
   }
 
   /** Whether this instance runs the job, and its key is free. */
-  async canStart(own: OwnJob): Promise<boolean> {
-    return own.switch?.isOn === true && this.jobs.ownJobs.host!.isReady() && !(await this.#isBusy(own));
+  async canStart(own: OwnJob, start?: TimedTick): Promise<boolean> {
+    const mayStart = this.jobs.ownJobs.host!.isReady() || this.#isOwnTick(own, start);
+    return own.switch?.isOn === true && mayStart && !(await this.#isBusy(own));
   }
 
   /** Must be called if the store has not answered, which explains any delay. */
@@ -57,6 +58,12 @@ export class JobStarter {
 
   get #now(): number {
     return this.jobs.context.runtime.clock.monotonic();
+  }
+
+  /** A process that may be a script repeats no run. But it would have started this time itself, if it had got the lock. */
+  #isOwnTick({ job, switch: found }: OwnJob, start: TimedTick | undefined): boolean {
+    if (!found || start?.repeat?.reason !== 'catchUp' || this.jobs.context.shutdown.isStartingUp) return false;
+    return start.time > found.since && findTime(this.jobs.records.of(job).record, start.time)?.executions === 0;
   }
 
   #fire(own: OwnJob, start: TimedTick): void {

@@ -281,13 +281,23 @@ export function withRunsInDoubt(record: JobRecord): JobRecord {
 }
 
 /**
- * The store has lost the record, so the job counts as new. `catchUp` still repeats a run that has begun. Another instance
- * may have completed a time that was waiting, and a loop has lost the marks of its completed calls.
+ * The store has lost the record, so the job counts as new. `catchUp` still repeats a run that has begun, and a backlog keeps
+ * the times at which this instance has found the store unavailable. Another instance may have completed any other time that
+ * was waiting, and a loop has lost the marks of its completed calls.
+ * @param readAt the last read of the record. Later entries are those of this instance.
  */
-export function emptied(record: JobRecord): JobRecord {
+export function emptied(record: JobRecord, readAt: number, now: number): JobRecord {
+  const afterLoss = (entry: TimeEntry): TimeEntry => {
+    if (entry.type === 'method') return entry;
+    const isOfOutage = entry.type === 'unstarted' && entry.cause === 'unavailable' && entry.time > readAt;
+    if (!isOfOutage || entry.backlog === undefined) return { ...entry, catchUpUntil: undefined };
+    // The earlier backlog would also owe the times between the last run that this instance has seen and the outage. The
+    // merge moves an entry with a later value into the backlog of the next registration.
+    return { ...entry, backlog: now + CLOCK_TOLERANCE_MS };
+  };
   return {
     ...record,
     schedules: record.schedules.map(({ text, zone, lastRun }) => ({ text, zone, lastRun, since: 0, seenAt: 0 })),
-    times: record.times.map((entry) => (entry.type === 'method' ? entry : { ...entry, catchUpUntil: undefined })),
+    times: record.times.map(afterLoss),
   };
 }

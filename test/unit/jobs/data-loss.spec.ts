@@ -6,8 +6,10 @@ import {
   MemoryStore,
   ScheduledTime,
   WithLock,
+  type LockStore,
   type WithLockDecoratorOptions,
 } from 'nestjs-fenced-lock';
+import type { StoreMethod } from 'nestjs-fenced-lock/testing';
 import { formatJobs } from '../../../lib/cli/job-commands.js';
 import { formatNotDone } from '../../../lib/cli/not-done-table.js';
 import { toJobRow } from '../../../lib/dashboard/job-row.js';
@@ -43,6 +45,12 @@ function billing(schedule: string, options: WithLockDecoratorOptions = {}) {
   return jobClass(NAME, [Cron(schedule, UTC), WithLock('billing', options)], bill, [ScheduledTime()]);
 }
 
+/** Until this time after `DUE`, the instance finds the key taken. */
+async function runElsewhere({ store }: { readonly store: LockStore }, untilMs: number): Promise<void> {
+  using _ = jest.spyOn(store, 'acquire').mockResolvedValue({ acquired: false });
+  await passUntil(DUE, untilMs);
+}
+
 async function readResults(): Promise<string[]> {
   const [job] = await world.operator.jobs();
   return (job!.notDone ?? []).map(({ result }) => result);
@@ -72,8 +80,7 @@ describe('After the store has lost its data', () => {
       await passUntil(DUE, 50_000);
       const runner = await world.start(billing(EACH_MINUTE, options));
       witness.store.fail('readLogs', 'reject');
-      witness.store.fail('acquire', 'hang');
-      await passUntil(DUE, 85_000);
+      await runElsewhere(witness, 85_000);
       await runner.stop();
       flush();
       await world.start(billing(EACH_MINUTE, options));
@@ -259,5 +266,92 @@ describe('After the store has lost its data', () => {
     flush();
     await pass(120_000);
     expect([starts, await readResults()]).toEqual([[0], []]);
+  });
+});
+
+describe("With `times: 'all'`, the times of an outage", () => {
+  const ALL = { catchUp: { within: '1h', times: 'all' } } as const;
+  type Instance = Awaited<ReturnType<typeof world.start>>;
+
+  function cutOff({ store }: Instance): void {
+    for (const method of Object.keys(store.calls)) store.fail(method as StoreMethod, 'reject');
+  }
+
+  /** As after a roll call, each instance has written its jobs back before any of them gets a lock. */
+  async function comeBack(...instances: Instance[]): Promise<void> {
+    const all = instances.map(({ app }) => app.get(LockManager).scheduledJobs);
+    for (const { store } of instances) store.heal();
+    for (const jobs of all) await jobs.writeBack();
+    for (const jobs of all) jobs.pauseEnded();
+  }
+
+  it.each([1, 2])('are caught up if the store comes back empty, with %i instances', async (count) => {
+    const instances: Instance[] = [];
+    while (instances.length < count) instances.push(await world.start(billing(EACH_MINUTE, ALL)));
+    await passUntil(DUE, 50_000);
+    instances.forEach(cutOff);
+    await passUntil(DUE, 5 * 60_000 + 10_000);
+    flush();
+    await comeBack(...instances);
+    await pass(5000);
+    expect(starts).toEqual([0, 1]);
+    await passUntil(DUE, 9 * 60_000 + 50_000);
+    expect([starts, await readResults()]).toEqual([[0, 1, 2, 3, 4, 5, 6, 7, 8, 9], []]);
+  });
+
+  it('are caught up if a tick gives up during the pause that follows', async () => {
+    const instance = await world.start(billing(EACH_MINUTE, ALL));
+    await passUntil(DUE, 50_000);
+    cutOff(instance);
+    await passUntil(DUE, 4 * 60_000 + 10_000);
+    flush();
+    instance.store.heal();
+    instance.store.fail('acquire', 'reject');
+    await instance.app.get(LockManager).scheduledJobs.writeBack();
+    await passUntil(DUE, 5 * 60_000 + 10_000);
+    await comeBack(instance);
+    await passUntil(DUE, 9 * 60_000 + 50_000);
+    expect(starts).toEqual([0, 1, 2, 3, 4, 5, 6, 7, 8, 9]);
+  });
+
+  it('leave out an earlier time that another instance may have completed', async () => {
+    const witness = await world.start(billing(EACH_MINUTE, ALL));
+    await passUntil(DUE, 50_000);
+    const runner = await world.start(billing(EACH_MINUTE, ALL));
+    witness.store.fail('readLogs', 'reject');
+    await runElsewhere(witness, 85_000);
+    await runner.stop();
+    cutOff(witness);
+    await passUntil(DUE, 4 * 60_000 + 10_000);
+    flush();
+    await comeBack(witness);
+    await passUntil(DUE, 6 * 60_000 + 50_000);
+    expect([starts, await readResults()]).toEqual([[0, 1, 2, 3, 4, 5, 6], ['unknown']]);
+  });
+
+  it.each(['first', 'last'])('are not repeated if an instance that has run them writes back %s', async (order) => {
+    const [isolated, runner] = [
+      await world.start(billing(EACH_MINUTE, ALL)),
+      await world.start(billing(EACH_MINUTE, ALL)),
+    ];
+    await passUntil(DUE, 50_000);
+    cutOff(isolated);
+    await passUntil(DUE, 4 * 60_000 + 30_000);
+    flush();
+    await (order === 'first' ? comeBack(runner, isolated) : comeBack(isolated, runner));
+    await passUntil(DUE, 6 * 60_000 + 50_000);
+    expect([starts, await readResults()]).toEqual([[0, 1, 2, 3, 4, 5, 6], []]);
+  });
+
+  it('are caught up at once by a process that may be a script, because they are its own ticks', async () => {
+    const bill = (time: Date) => void starts.push((Number(time) - Number(DUE)) / 1000);
+    const Billing = jobClass(NAME, [Cron('*/5 * * * * *', UTC), WithLock('billing', ALL)], bill, [ScheduledTime()]);
+    const instance = await world.start(Billing, { hasShutdownHooks: false });
+    await passUntil(DUE, 3000);
+    cutOff(instance);
+    await passUntil(DUE, 17_000);
+    await comeBack(instance);
+    await passUntil(DUE, 24_000);
+    expect(starts).toEqual([-5, 0, 5, 10, 15, 20]);
   });
 });

@@ -124,7 +124,7 @@ describe('An instance that has the job', () => {
       [],
       1,
     ],
-    ['owes nothing after the store has lost the record', emptied(record()), NOW, [], 1],
+    ['owes nothing after the store has lost the record', emptied(record(), NOW, NOW), NOW, [], 1],
   ])('%s', (_, before, now, times, next) => {
     const result = observed(before, OWN, { isOn: true, since: now }, now);
     expect([days(result), nextDay(result), result.schedules[0]!.isOff]).toEqual([times, next, undefined]);
@@ -424,7 +424,7 @@ describe('Other facts', () => {
 
   it('a record that the store has lost keeps its problems and runs, but catches up only a run that has begun', () => {
     const times = [entry('lost'), entry('missed', { time: T + DAY })];
-    expect(emptied(record({ schedules: [schedule({ lastRun: T })], times }))).toMatchObject({
+    expect(emptied(record({ schedules: [schedule({ lastRun: T })], times }), NOW, NOW)).toMatchObject({
       times: [times[0], { state: 'missed', catchUpUntil: undefined }],
       schedules: [{ lastRun: T }],
     });

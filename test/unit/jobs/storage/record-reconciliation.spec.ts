@@ -8,7 +8,7 @@ import { after, DAY, days, entry, HOUR, schedule, T } from '../record-fixtures.j
 const UNSEEN = T + DAY;
 const NOW = UNSEEN + HOUR;
 const MISSED = after([entry('missed')]);
-const LOCAL: LocalCopy = { record: writtenAt(T), stored: 'its encoded form', storedAt: T };
+const LOCAL: LocalCopy = { record: writtenAt(T), stored: 'its encoded form', readAt: T, storedAt: T };
 
 function writtenAt(at: number, record = MISSED): JobRecord {
   return { ...record, label: { ...record.label, at } };
