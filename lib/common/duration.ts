@@ -10,6 +10,10 @@ const DAY_MS = 86_400_000;
 /** A longer duration probably has a wrong unit. */
 export const LONGEST_MS = 366 * DAY_MS;
 
+export const DEFAULT_TTL_MS = 30_000;
+/** In a shorter ttl, one round trip and the clock drift would use up the whole lease. */
+export const SHORTEST_TTL_MS = 10;
+
 const LONGEST_TEXT = 100;
 /** From here on, a number without a unit is more likely milliseconds than seconds. */
 const AMBIGUOUS = 1000;
@@ -47,6 +51,14 @@ export function toMs(option: string, value: Duration, leastMs = 0): number {
   }
   // 1.1 s is 1100.0000000000002 ms in floating point. `toFixed` is slow, and durations are read for each lock.
   return Number.isInteger(exact) ? exact : Math.ceil(Number(exact.toFixed(6)));
+}
+
+/** Like `toMs`, for an option whose name says that a number means ms. @throws LockOptionsError */
+export function fromMsOrText(option: string, value: number | string, leastMs = 0): number {
+  const isValid = typeof value === 'number' ? value >= leastMs : parse(value) >= leastMs;
+  if (isValid) return typeof value === 'number' ? value : toMs(option, value);
+  const remedy = `give at least ${leastMs} ms, as a number of milliseconds (30000) or as text with a unit ('30s').`;
+  throw new LockOptionsError(option, value, remedy);
 }
 
 /** Durations are read for each lock, and before a logger exists. */

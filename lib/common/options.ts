@@ -46,3 +46,29 @@ export function refuseEmptyEntries(option: string, entries: readonly unknown[]):
   const remedy = `entry ${index + 1} is empty. Check that its variable is set, and that the list has no extra comma.`;
   throw new LockOptionsError(option, '…', remedy);
 }
+
+/**
+ * A name that is ignored can make a process lock other keys than its application.
+ * @param advise returns the remedy for a name that belongs elsewhere
+ * @throws LockOptionsError unless `options` is an object that has only known names
+ */
+export function checkNames(
+  owner: string,
+  options: unknown,
+  known: readonly string[],
+  advise?: (name: string) => string | undefined,
+): void {
+  const list = `known are ${known.join(', ')}.`;
+  if (typeof options !== 'object' || options === null || Array.isArray(options))
+    throw new LockOptionsError(`options of ${owner}`, options, `give an object; ${list}`);
+  const unknown = Object.keys(options).find((name) => !known.includes(name));
+  if (unknown !== undefined) throw new LockOptionsError(`option of ${owner}`, unknown, advise?.(unknown) ?? list);
+}
+
+/** @throws LockOptionsError for a value that is neither undefined nor a boolean */
+export function checkFlags(flags: Readonly<Record<string, unknown>>): void {
+  for (const [name, value] of Object.entries(flags)) {
+    if (value !== undefined && typeof value !== 'boolean')
+      throw new LockOptionsError(name, value, 'give true or false.');
+  }
+}

@@ -1,7 +1,7 @@
 import { toMs, type Duration } from '../common/duration.js';
 import { LockOptionsError } from '../common/errors.js';
 import { checkNamespace } from '../common/lock-key.js';
-import { withoutUndefined } from '../common/options.js';
+import { checkFlags, withoutUndefined } from '../common/options.js';
 import { toDefaultSettings, type LockDefaults } from '../locks/lock.options.js';
 import {
   toFailoverSettings,
@@ -11,8 +11,9 @@ import {
 import type { FallbackStore } from '../stores/fallback-store.js';
 import { isStoreSource, type LockStore, type StoreSource } from '../stores/lock-store.js';
 import { MemoryStore } from '../stores/memory.store.js';
+import { checkStore } from '../stores/support/check-store.js';
 import { missingAddress } from '../stores/support/server-url.js';
-import { checkNodes, checkReplicas } from '../stores/redis/connect-redis.js';
+import { adviseOnConnectionOption, checkNodes, checkReplicas } from '../stores/redis/connect-redis.js';
 import type { RedisNodeEntry } from '../stores/redis/redis-client.js';
 
 /**
@@ -106,19 +107,6 @@ const MODULE_OPTIONS = [
   ...['nodes', 'store', 'fallback', 'failover', 'namespace', 'allowEviction'],
   ...['defaults', 'nodeTimeout', 'quarantine', 'replicas', 'shutdownTimeout', 'leaderElections', 'telemetry'],
 ];
-/** Other modules take their connection to Redis under these names. */
-const CONNECTION_OPTIONS = [
-  'host',
-  'port',
-  'url',
-  'username',
-  'password',
-  'db',
-  'tls',
-  'connection',
-  'redis',
-  'client',
-];
 
 interface Fallback {
   readonly source: StoreSource<FallbackStore>;
@@ -155,10 +143,7 @@ export function toSettings(options: DistributedLockModuleOptions | undefined): L
   }
   const { nodes = [DEFAULT_REDIS_URL], store, fallback, namespace, nodeTimeout, quarantine, replicas } = options;
   const { defaults = {}, shutdownTimeout, leaderElections = true, telemetry = false, allowEviction } = options;
-  for (const [name, value] of Object.entries({ leaderElections, telemetry, allowEviction })) {
-    if (value !== undefined && typeof value !== 'boolean')
-      throw new LockOptionsError(name, value, 'give true or false.');
-  }
+  checkFlags({ leaderElections, telemetry, allowEviction });
   const redis = withoutUndefined({ nodeTimeout, quarantine, replicas, allowEviction });
   if (nodeTimeout !== undefined) toMs('nodeTimeout', nodeTimeout, 1);
   if (quarantine !== undefined) toMs('quarantine', quarantine);
@@ -170,7 +155,7 @@ export function toSettings(options: DistributedLockModuleOptions | undefined): L
       const remedy = 'it is for Redis nodes and cannot go with `store`; give one or the other.';
       throw new LockOptionsError(name, value, remedy);
     }
-    checkStore(store);
+    if (store === null || !isStoreSource(store)) checkStore(store);
     if (namespace !== undefined) checkNamespaceSupport(store, namespace);
   } else {
     const unset = ['nodes', 'store'].find((name) => name in options);
@@ -190,9 +175,10 @@ export function toSettings(options: DistributedLockModuleOptions | undefined): L
 }
 
 function adviseOnUnknown(name: string): string {
-  if (CONNECTION_OPTIONS.includes(name))
-    return "the connection to Redis goes into `nodes`, as in `nodes: [{ host, port }]` or `nodes: ['redis://localhost:6379']`.";
-  return `known are ${MODULE_OPTIONS.join(', ')}; isGlobal and name go beside useFactory, not into its result.`;
+  return (
+    adviseOnConnectionOption(name) ??
+    `known are ${MODULE_OPTIONS.join(', ')}; isGlobal and name go beside useFactory, not into its result.`
+  );
 }
 
 function toFallback(
@@ -207,14 +193,6 @@ function toFallback(
     throw new LockOptionsError('fallback', source, "give postgres('postgres://…') of nestjs-fenced-lock/postgres.");
   }
   return { source, settings: toFailoverSettings(failover) };
-}
-
-function checkStore(store: Partial<LockStore & StoreSource>): void {
-  if (store !== null && isStoreSource(store)) return;
-  for (const verb of ['acquire', 'renew', 'release'] as const) {
-    if (typeof store?.[verb] === 'function') continue;
-    throw new LockOptionsError('store', store, `it has no ${verb}(); give a LockStore such as new MemoryStore().`);
-  }
 }
 
 /** @throws LockOptionsError for a custom `LockStore`, because the module can't add the namespace to its keys. */

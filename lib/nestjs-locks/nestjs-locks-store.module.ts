@@ -1,11 +1,9 @@
 import { Inject, Logger, Module, type DynamicModule, type FactoryProvider, type ModuleMetadata } from '@nestjs/common';
-import { toSafeLog } from '../common/safe-log.js';
 import type { Duration } from '../common/duration.js';
 import { LockOptionsError } from '../common/errors.js';
 import { checkNamespace } from '../common/lock-key.js';
 import { withoutUndefined } from '../common/options.js';
 import { systemRuntime } from '../common/runtime.js';
-import { toDefaultSettings } from '../locks/lock.options.js';
 import type { LockStore } from '../stores/lock-store.js';
 import { connectRedis } from '../stores/redis/connect-redis.js';
 import type { RedisNodeEntry } from '../stores/redis/redis-client.js';
@@ -114,8 +112,7 @@ function openStore(options: NestjsLocksStoreOptions): Promise<LockStore> {
   return connectRedis({
     nodes,
     namespace,
-    ttlMs: toDefaultSettings({}).ttlMs,
-    log: toSafeLog((message: string) => logger.warn(message)),
+    log: logger,
     ...withoutUndefined({ nodeTimeout, quarantine, allowEviction }),
   });
 }

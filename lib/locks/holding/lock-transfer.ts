@@ -1,5 +1,5 @@
 import { hash } from 'node:crypto';
-import { toMs } from '../../common/duration.js';
+import { SHORTEST_TTL_MS, toMs } from '../../common/duration.js';
 import {
   describeFailures,
   formatEnd,
@@ -20,7 +20,6 @@ import { inBothSpellings, toSpellings } from '../key-spellings.js';
 import type { HeldLock } from './held-lock.js';
 import {
   optionsFor,
-  SHORTEST_TTL_MS,
   toLockSettings,
   type LockSettings,
   type ResumeOptions,

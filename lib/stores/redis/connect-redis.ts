@@ -1,10 +1,37 @@
+import { DEFAULT_TTL_MS, fromMsOrText, SHORTEST_TTL_MS } from '../../common/duration.js';
 import { LockOptionsError } from '../../common/errors.js';
-import { invalidNumber, refuseEmptyEntries } from '../../common/options.js';
+import { checkFlags, checkNames, invalidNumber, refuseEmptyEntries } from '../../common/options.js';
 import { systemRuntime, type Runtime } from '../../common/runtime.js';
+import { checkLog, toSafeLog } from '../../common/safe-log.js';
 import { parseNode } from './node-address.js';
 import type { RedisNodeEntry } from './redis-client.js';
 import type { RedisStoreOptions } from './open-redlock.js';
 import type { RedlockStore } from './redlock.store.js';
+
+export const REDIS_STORE_OPTIONS: readonly string[] = [
+  'nodes',
+  'namespace',
+  'ttlMs',
+  'nodeTimeout',
+  'quarantine',
+  'replicas',
+  'allowEviction',
+  'readOnly',
+  'log',
+] satisfies (keyof RedisStoreOptions)[];
+/** Other modules take their connection to Redis under these names. */
+const CONNECTION_OPTIONS = [
+  'host',
+  'port',
+  'url',
+  'username',
+  'password',
+  'db',
+  'tls',
+  'connection',
+  'redis',
+  'client',
+];
 
 /**
  * Connects to the nodes, and waits for up to 2 s until they are ready. Unreachable nodes are logged, and used later.
@@ -14,11 +41,22 @@ export async function connectRedis(
   options: RedisStoreOptions,
   runtime: Runtime = systemRuntime,
 ): Promise<RedlockStore> {
-  const nodes = checkNodes(options.nodes, options.log);
+  checkNames('connectRedis', options, REDIS_STORE_OPTIONS, adviseOnConnectionOption);
+  checkFlags({ allowEviction: options.allowEviction, readOnly: options.readOnly });
+  const ttlMs = fromMsOrText('ttlMs', options.ttlMs ?? DEFAULT_TTL_MS, SHORTEST_TTL_MS);
+  const logger = checkLog(options.log);
+  const log = toSafeLog((message: string) => logger?.warn(message));
+  const nodes = checkNodes(options.nodes, log);
   checkReplicas(options.replicas);
   // Loaded on demand, so that applications with another store don't load all of it.
   const { openRedlock } = await import('./open-redlock.js');
-  return openRedlock({ ...options, nodes }, runtime);
+  return openRedlock({ ...options, nodes, ttlMs, log }, runtime);
+}
+
+/** Returns undefined unless an option of this name belongs into `nodes`. */
+export function adviseOnConnectionOption(name: string): string | undefined {
+  if (!CONNECTION_OPTIONS.includes(name)) return undefined;
+  return "the connection to Redis goes into `nodes`, as in `nodes: [{ host, port }]` or `nodes: ['redis://localhost:6379']`.";
 }
 
 /** @throws LockOptionsError */

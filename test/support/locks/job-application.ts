@@ -63,7 +63,7 @@ export function setUpApplications() {
     memory: new MemoryStore(),
     lines: [] as string[],
     linesWith: (text: string) => world.lines.filter((line) => line.includes(text)),
-    operator: new LockManager({} as LockStore),
+    operator: new LockManager(new MemoryStore()),
     async start(
       providers: Type | Type[],
       {

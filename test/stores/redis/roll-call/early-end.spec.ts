@@ -237,6 +237,18 @@ describe('The entry of an instance', () => {
     expect(Math.max(...(await readEntries(server)))).toBeGreaterThan(7_200_000);
   });
 
+  it.each([
+    [{}, 30_000],
+    [{ ttlMs: '10m' }, 600_000],
+  ])('of a script with the options %j covers a ttl of %i ms', async (options, ttlMs) => {
+    const server = await startRedis();
+    const store = await connectRedis({ nodes: [server.url], log: console, ...options });
+    onTestFinished(() => store.close());
+    const [lifetimeMs] = await eventually(() => readEntries(server));
+    expect(lifetimeMs).toBeGreaterThan(ttlMs);
+    expect(lifetimeMs).toBeLessThanOrEqual(ttlMs + 120_000);
+  });
+
   it('is not written in a loop while Redis evicts it at once', async () => {
     const server = await startRedis({ args: ['--maxmemory-policy', 'allkeys-lru'] });
     await open(server.url, { allowEviction: true, quarantine: 30 });

@@ -24,7 +24,6 @@ afterEach(() => {
   metrics.disable();
   trace.disable();
   jest.restoreAllMocks();
-  process.env['NODE_ENV'] = 'test';
 });
 
 describe('`telemetry: true`', () => {
@@ -49,21 +48,6 @@ describe('`telemetry: true`', () => {
   });
 });
 
-describe('A MemoryStore', () => {
-  it('warns once in production', async () => {
-    process.env['NODE_ENV'] = 'production';
-    expect(await start([inMemory(), inMemory({ name: 'other' })])).toEqual([
-      expect.stringContaining('MemoryStore, although NODE_ENV is production'),
-    ]);
-  });
-
-  it('is quiet in development', async () => {
-    process.env['NODE_ENV'] = 'development';
-    expect(await start([inMemory()])).toEqual([]);
-  });
-});
-
-it('A test that replaces the store gets neither warning', async () => {
-  process.env['NODE_ENV'] = 'production';
+it('A test that replaces the store gets no warning', async () => {
   expect(await start([inMemory({ telemetry: true }), LockingTestingModule.forRoot()])).toEqual([]);
 });
