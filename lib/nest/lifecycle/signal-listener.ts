@@ -18,11 +18,13 @@ export interface LockedWork {
    * @param waitsForAllRequests whether requests without a lock may finish too
    */
   finish(waitsForAllRequests: boolean): Promise<void>;
+  /** For an application without tasks. Resolves within a second. */
+  closeStores(): Promise<void>;
   /** Called if other code ends the process after a signal, or after the end of its primary. */
   processExits(hasLostPrimary: boolean): void;
 }
 
-/** If nobody else listens for a signal, this delays the end of the process until its locked work has ended. */
+/** If nobody else listens for a signal, this delays the end of the process until its locked work has ended, and its stores are closed. */
 class SignalListener {
   readonly #applications = new Applications<LockedWork>();
   #isFinishing = false;
@@ -68,10 +70,11 @@ class SignalListener {
     const others = this.countOthers(signal);
     // Without this listener, the signal would not cut off the open requests of PID 1.
     const isBusy = isInitProcess || this.#applications.all.some(({ hasTasks }) => hasTasks);
-    if (isBusy && others <= countExitHooks()) return void this.#finish(signal);
+    if (isBusy && others <= countExitHooks()) return void this.#finish(signal, (work) => work.finish(isInitProcess));
+    // Otherwise this instance stays in the roster of Redis, and a restart of that server waits for it.
+    if (others === 0) return void this.#finish(signal, (work) => work.closeStores());
     // The other listeners come next, and some of them only act if they are alone.
     process.off(signal, this.#onSignal);
-    if (others === 0) this.#endProcess(signal);
   };
 
   /** A logger can flush its buffer in its own listener, so the warning has to come first. */
@@ -85,11 +88,11 @@ class SignalListener {
     for (const application of this.#applications.all) application.processExits(hasLostPrimary);
   };
 
-  async #finish(signal: NodeJS.Signals): Promise<void> {
+  async #finish(signal: NodeJS.Signals, end: (work: LockedWork) => Promise<void>): Promise<void> {
     this.#isFinishing = true;
     // signal-exit counts the listeners in this same event, and leaves the signal to this one.
     realTime(systemRuntime).timers.start(() => this.#endAtNextSignal(), ECHO_MS);
-    await Promise.allSettled(this.#applications.all.map((application) => application.finish(isInitProcess)));
+    await Promise.allSettled(this.#applications.all.map(end));
     this.#stopListening();
     try {
       if (countExitHooks() > 0) process.emit(signal, signal);

@@ -5,6 +5,7 @@ import { spawnSync } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
+import { on } from '../../support/clients/on-redis.js';
 import { eventually } from '../../support/eventually.js';
 import { onTestFinished } from '../../support/on-test-finished.js';
 import { nodeArguments } from '../../support/processes/child-process.js';
@@ -118,10 +119,22 @@ describe('Without shutdown hooks, a signal', () => {
     expect(app.steps()).toEqual(['begun']);
   });
 
-  it('ends an idle process', async () => {
+  it('ends an idle process, which first leaves the roster of Redis', async () => {
     const app = await start('used');
+    const readRoster = () => on(redis, (client) => client.get('lock:roster'));
+    expect(await readRoster()).toContain(`-${app.child.pid}-`);
     app.signal('SIGTERM');
     expect([await app.child.exited, app.steps()]).toEqual([{ code: null, signal: 'SIGTERM' }, []]);
+    const { entries } = JSON.parse((await readRoster())!) as { entries: object };
+    expect(Object.keys(entries).join()).not.toContain(`-${app.child.pid}-`);
+  });
+
+  it('ends an idle process also if Redis does not answer', async () => {
+    const app = await start('used');
+    redis.freeze();
+    onTestFinished(() => redis.thaw());
+    app.signal('SIGTERM');
+    expect(await app.child.exited).toEqual({ code: null, signal: 'SIGTERM' });
   });
 
   it('ends a process that has used no lock, even if it never yields', async () => {

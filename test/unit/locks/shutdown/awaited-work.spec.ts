@@ -88,6 +88,14 @@ describe('A shutdown with work that the application waits for', () => {
     expect(shutdown.hasUnfinishedUnits).toBe(false);
   });
 
+  it('lets no job fail while an idle process closes its store, because its queue repeats only a killed one', async () => {
+    const { runtime, locks } = manualLocks();
+    const closed = watch(locks.context.shutdown.closeBeforeExit(1000));
+    const call = watch(runInUnit({ isOpen: true, awaitedBy: 'application' }, () => locks.acquire('export')));
+    await runtime.advance(5000);
+    expect([closed.outcome, call.outcome]).toEqual([{ value: undefined }, 'pending']);
+  });
+
   it('does not spare the work of a request that has ended', async () => {
     const { runtime, locks } = manualLocks();
     surround(locks.context.shutdown, { awaitedBy: 'client', isOpen: false });

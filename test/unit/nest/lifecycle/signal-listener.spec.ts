@@ -21,7 +21,13 @@ function setUp({ exitHooks = 0 } = {}) {
   function addApplication(hasTasks: boolean) {
     let endWork!: () => void;
     const ended = new Promise<void>((resolve) => (endWork = resolve));
-    const application = { hasTasks, endWork, finish: jest.fn(() => ended), processExits: jest.fn() };
+    const application = {
+      hasTasks,
+      endWork,
+      finish: jest.fn(() => ended),
+      closeStores: jest.fn(() => ended),
+      processExits: jest.fn(),
+    };
     listener.add(application);
     listener.listen();
     return application;
@@ -44,10 +50,14 @@ describe('A signal', () => {
     expect(exit.mock.calls).toEqual([[130]]);
   });
 
-  it('ends an idle process at once', () => {
+  it('ends an idle process as soon as its stores are closed', async () => {
     const { events, exit, addApplication } = setUp();
-    addApplication(false);
+    const idle = addApplication(false);
     events.emit('SIGTERM', 'SIGTERM');
+    await setImmediate();
+    expect([idle.closeStores.mock.calls, idle.finish.mock.calls, exit.mock.calls]).toEqual([[[]], [], []]);
+    idle.endWork();
+    await setImmediate();
     expect(exit.mock.calls).toEqual([[143]]);
   });
 

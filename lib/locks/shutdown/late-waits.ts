@@ -1,0 +1,73 @@
+import type { Runtime } from '../../common/runtime.js';
+import type { Task, TimeoutEffect } from './task-group.js';
+
+/** No event tells that a client has disconnected, or that another instance has got a key. */
+const CHECK_MS = 250;
+/** A key that this process has released reaches its next call within this time, unless another instance takes it. */
+const HAND_OFF_MS = 500;
+
+/** What the shutdown knows about its tasks at present. */
+export interface WaitRules {
+  /** Whether the request or job of this call may go on after the timeout, and the call may wait meanwhile. */
+  maySpare(task: Task): boolean;
+  /** Returns the calls that have their lock, and that the shutdown still waits for. */
+  findAwaitedHolders(): Task[];
+  effectOn(task: Task): TimeoutEffect;
+  /** How long a call can work in a shutdown until its signal aborts. */
+  workingMs(): number;
+}
+
+/**
+ * The calls that still wait for a key at the timeout. One of an open request or a job goes on waiting while work of this
+ * process has that key, because the shutdown waits for both anyway. So a deploy never waits for another instance.
+ */
+export class LateWaits {
+  /** A call stays here after its grant, until it has had its time. */
+  readonly #tasks = new Set<Task>();
+  /** On the monotonic clock. */
+  readonly #releasedAt = new Map<string, number>();
+  #cancelCheck: (() => void) | undefined;
+
+  constructor(
+    private readonly runtime: Runtime,
+    private readonly rules: WaitRules,
+  ) {}
+
+  /** Refuses these tasks, apart from those that may go on waiting. */
+  timedOut(tasks: readonly Task[]): void {
+    for (const task of tasks) {
+      if (task.keys && !task.lock) this.#tasks.add(task);
+      else task.refuse?.();
+    }
+    this.#check();
+  }
+
+  /** Must be called for each task that ends during the shutdown. */
+  ended(task: Task): void {
+    this.#tasks.delete(task);
+    if (this.#tasks.size === 0) this.#cancelCheck?.();
+    if (task.lock) for (const key of task.keys ?? []) this.#releasedAt.set(key, this.runtime.clock.monotonic());
+  }
+
+  #check(): void {
+    const { rules, runtime } = this;
+    for (const [key, at] of this.#releasedAt)
+      if (at + HAND_OFF_MS <= runtime.clock.monotonic()) this.#releasedAt.delete(key);
+    const ownKeys = new Set([
+      ...rules.findAwaitedHolders().flatMap(({ keys }) => keys ?? []),
+      ...this.#releasedAt.keys(),
+    ]);
+    for (const task of [...this.#tasks]) {
+      const { lock, keys = [] } = task;
+      const hasTime = lock
+        ? lock.heldMs < rules.workingMs()
+        : rules.maySpare(task) && keys.some((key) => ownKeys.has(key));
+      if (hasTime) continue;
+      this.#tasks.delete(task);
+      if (!lock) task.refuse?.();
+      else if (!lock.isReleased && rules.effectOn(task) !== 'spares') lock.interrupt();
+    }
+    this.#cancelCheck?.();
+    if (this.#tasks.size > 0) this.#cancelCheck = runtime.timers.start(() => this.#check(), CHECK_MS);
+  }
+}
