@@ -86,6 +86,7 @@ async function silentForHolder(): Promise<Setup> {
 const SILENT = 'the server is replaced, and the holder gets no answer';
 export const EXPERIMENTS: readonly Experiment[] = [
   { fault: 'a restart without data', holder: 'new', endsEarly: true, start: () => oneServer(false) },
+  { fault: 'a restart without data', holder: 'old', endsEarly: true, start: () => oneServer(false) },
   { fault: 'a restart from a snapshot', holder: 'new', endsEarly: true, start: () => oneServer(true) },
   { fault: 'Sentinel replaces a killed primary', holder: 'new', endsEarly: true, start: () => sentinel('kill') },
   { fault: 'Sentinel replaces a silent primary', holder: 'new', endsEarly: true, start: () => sentinel('freeze') },

@@ -1,6 +1,8 @@
 import { beginMeasurement } from '../../../../bench/measurement.js';
 import { markdownTable, writeSection } from '../../../../bench/report-page.js';
-import { EXPERIMENTS, runExperiment } from './experiment.js';
+import type { VersionName } from '../../../integration/upgrade/versions.js';
+import { DEPLOYS, runDeploy } from './deploy-experiment.js';
+import { EXPERIMENTS, runExperiment, type Result } from './experiment.js';
 
 const HEAD = ['fault', 'holder', 'no new locks', 'held lock', 'two holders', 'running job'];
 
@@ -9,10 +11,13 @@ export async function measureRestarts(writesPage: boolean): Promise<boolean> {
   const measurement = beginMeasurement('faults --');
   const rows: string[][] = [];
   let isSafe = true;
-  for (const experiment of EXPERIMENTS) {
-    const { pauseMs, isLockKept, hasTwoHolders, runs, isRunCompleted } = await runExperiment(experiment);
-    const { fault, holder, endsEarly } = experiment;
-    const job = runs === 1 && isRunCompleted ? 'completes once' : `**started ${runs} times**`;
+  const add = (
+    fault: string,
+    holder: VersionName,
+    result: Omit<Result, 'runs' | 'isRunCompleted'>,
+    job = '–',
+  ): void => {
+    const { pauseMs, isLockKept, hasTwoHolders } = result;
     isSafe &&= !hasTwoHolders;
     rows.push([
       fault,
@@ -20,11 +25,17 @@ export async function measureRestarts(writesPage: boolean): Promise<boolean> {
       `${(pauseMs / 1000).toFixed(1)} s`,
       isLockKept ? 'continues' : 'expires',
       hasTwoHolders ? '**yes**' : 'no',
-      // Otherwise it depends on the instance that runs it.
-      endsEarly ? job : '–',
+      job,
     ]);
     console.log(rows.at(-1)!.join('; '));
+  };
+  for (const experiment of EXPERIMENTS) {
+    const result = await runExperiment(experiment);
+    const job = result.runs === 1 && result.isRunCompleted ? 'completes once' : `**started ${result.runs} times**`;
+    // Otherwise it depends on the instance that runs it.
+    add(experiment.fault, experiment.holder, result, experiment.endsEarly ? job : undefined);
   }
+  for (const deploy of DEPLOYS) add(deploy.fault, deploy.from, await runDeploy(deploy));
   if (writesPage) writeSection('reliability', 'restarts', markdownTable(HEAD, rows), [measurement]);
   return isSafe;
 }
