@@ -2,7 +2,6 @@ import { LockOptionsError } from '../common/errors.js';
 import type { WithLockOptions } from '../locks/lock.options.js';
 import type { Spelled } from './decorators/key-template.js';
 import type { MethodSettings } from './decorators/with-lock.options.js';
-import type { ResponseArgument } from './http/response-argument.js';
 
 export type MethodName = string | symbol;
 
@@ -25,7 +24,6 @@ export interface LockedMethod extends MethodSettings {
   readonly once: string | ((...args: never) => unknown) | undefined;
   readonly managerProperty: symbol;
   readonly options: Omit<WithLockOptions, 'signal'>;
-  readonly responseArgument: ResponseArgument;
 }
 
 // Stored on the prototype, because another decorator may replace the method and lose its metadata.
@@ -41,6 +39,26 @@ export function lockedMethods(prototype: object): ReadonlyMap<MethodName, Locked
   return (Reflect.getOwnMetadata(LOCKED_METHODS, prototype) as Map<MethodName, LockedMethod> | undefined) ?? new Map();
 }
 
+/** Returns the methods of an instance with `@WithLock`: those of its class first, and then the inherited ones. */
+export function lockedMethodsOf(instance: object | null): LockedMethod[] {
+  return prototypeChain(instance).flatMap((prototype) => [...lockedMethods(prototype).values()]);
+}
+
+/** Returns the prototype of a class and those of its base classes. */
+export function prototypeChain(prototype: object | null | undefined): object[] {
+  if (!prototype || prototype === Object.prototype) return [];
+  return [prototype, ...prototypeChain(Object.getPrototypeOf(prototype) as object | null)];
+}
+
+/**
+ * Returns a function that decides once for each method, at its first use. The decorator can't, because the decorators
+ * above `@WithLock` run after it.
+ */
+export function oncePerMethod<T>(decide: (method: LockedMethod) => T): (method: LockedMethod) => T {
+  const results = new WeakMap<LockedMethod, T>();
+  return (method) => results.getOrInsertComputed(method, decide);
+}
+
 const WITHOUT_METADATA = Object.freeze({});
 
 /**
@@ -50,6 +68,11 @@ const WITHOUT_METADATA = Object.freeze({});
 export function decoratedMethod(prototype: object, name: MethodName): object {
   const method: unknown = Object.getOwnPropertyDescriptor(prototype, name)?.value;
   return typeof method === 'function' ? method : WITHOUT_METADATA;
+}
+
+/** Returns the function that has the metadata of all decorators of the method. */
+export function handlerOf({ prototype, name }: LockedMethod): object {
+  return decoratedMethod(prototype, name);
 }
 
 /** Returns `BillingService.bill`, for messages. */

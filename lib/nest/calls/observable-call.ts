@@ -1,29 +1,32 @@
-import { defer, EMPTY, isObservable, Observable, type Subscriber } from 'rxjs';
+import { isObservable, Observable, type Subscriber } from 'rxjs';
 import { leaveUndone } from '../../locks/holding/held-lock.js';
 import type { Lock } from '../../locks/lock.js';
 import { isServerSentEvents } from '../internals/handler-metadata.js';
 import { toSafeObserver } from '../internals/subscriptions.js';
-import { callForRequest, limitResponse } from '../http/http-call.js';
 import { type MethodCall } from './method-call.js';
 import { ObservableWork } from './observable-work.js';
+
+/**
+ * Runs under the lock when the Observable of the method has completed.
+ * @param complete passes that end on to the subscriber before the release
+ */
+type AfterLastValue = (lastValue: unknown, lock: Lock, complete: () => void) => Promise<void> | void;
 
 /** For a method that returns an Observable. Each subscription acquires the lock and calls the method. */
 export function callAsObservable(
   call: MethodCall,
   onSuccess?: (lock: Lock) => void,
-): Observable<unknown> | Promise<unknown> {
-  if (call.response && isServerSentEvents(call.handler)) {
-    // With an Observable, Nest would send the status of the event stream before it is known whether the key is busy.
-    return callForRequest(call, call.response).then((events) => events ?? EMPTY);
-  }
-  const { response } = call;
-  // With `once`, the outcome of the handler counts, also if an interceptor has stopped waiting for it.
-  if (response && call.method.workNameOf) return defer(() => callForRequest(call, response));
-  return new Observable((subscriber) => subscribe(call, subscriber, onSuccess));
+  afterLastValue: AfterLastValue = (lastValue) => call.checkResult(lastValue),
+): Observable<unknown> {
+  return new Observable((subscriber) => subscribe(call, subscriber, onSuccess, afterLastValue));
 }
 
-function subscribe(call: MethodCall, subscriber: Subscriber<unknown>, onSuccess?: (lock: Lock) => void): void {
-  const response = call.response;
+function subscribe(
+  call: MethodCall,
+  subscriber: Subscriber<unknown>,
+  onSuccess: ((lock: Lock) => void) | undefined,
+  afterLastValue: AfterLastValue,
+): void {
   const caller = toSafeObserver(subscriber);
   const controller = new AbortController();
   subscriber.add(() => controller.abort());
@@ -33,14 +36,7 @@ function subscribe(call: MethodCall, subscriber: Subscriber<unknown>, onSuccess?
     work.start(() => invokeForObservable(call, lock));
     const lastValue = await work.outcome;
     onSuccess?.(lock);
-    if (!response) return void call.refuseStream(lastValue);
-    if (!response.isStreamed(lastValue)) return;
-    const removeLimits = limitResponse(call, response, lock);
-    // Nest sends the last value only when the Observable has completed.
-    caller.complete();
-    await response.waitForEnd();
-    if (response.outcome.hasResponseFailed) leaveUndone(lock);
-    removeLimits();
+    return afterLastValue(lastValue, lock, caller.complete);
   };
   const onSkip = (): void => {
     // Nest responds to an HTTP request with the last value, and fails if there is none.

@@ -8,10 +8,10 @@ import { HeldLock } from '../../locks/holding/held-lock.js';
 import type { Lock } from '../../locks/lock.js';
 import { isMessageHandler, isResolver } from '../internals/handler-metadata.js';
 import { catchTeardowns, lacksTeardown, partsOf, watchLastSteps } from '../internals/subscriptions.js';
-import { currentDelivery } from '../messages/delivery.js';
 import { warnOfCancellation } from './cancellation-warnings.js';
 import { logger } from '../call-logger.js';
 import type { MethodCall } from './method-call.js';
+import { findOpenMessage } from './open-message.js';
 
 /** A source without a teardown may never end, and a client must not be able to keep a key busy by leaving. */
 const LONGEST_WAIT_MS = 30_000;
@@ -46,7 +46,7 @@ export class ObservableWork implements Unsubscribable {
   readonly #limits = new Subscription();
   /** Undefined for a call that shares the lock of an outer call. */
   readonly #ownLock: HeldLock | undefined;
-  readonly #delivery = currentDelivery();
+  readonly #message = findOpenMessage();
   #state: State = 'starting';
   #lastValue: unknown;
 
@@ -141,7 +141,7 @@ export class ObservableWork implements Unsubscribable {
 
   #continueWithoutCaller(): void {
     this.#state = 'abandoned';
-    this.#delivery?.workOutlastsCaller();
+    this.#message?.workOutlastsCaller();
     warnOfCancellation(this.call, this.lock, 'continued');
   }
 

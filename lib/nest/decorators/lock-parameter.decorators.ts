@@ -2,7 +2,7 @@ import { isDate } from 'node:util/types';
 import { LockOptionsError } from '../../common/errors.js';
 import { findTickScope } from '../../jobs/job.js';
 import type { Lock } from '../../locks/lock.js';
-import { describeMethod, type MethodName } from '../locked-method.js';
+import { describeMethod, oncePerMethod, type MethodName } from '../locked-method.js';
 
 export const FENCING_TOKEN = '@FencingToken()';
 const SCHEDULED_TIME = '@ScheduledTime()';
@@ -102,6 +102,9 @@ function lockParameter(decorator: string, read: (lock: Lock) => unknown): LockPa
     Reflect.defineMetadata(LOCK_PARAMETERS, parameters, target);
   };
 }
+
+/** Undefined if the method has no parameter with `@FencingToken()` or the like. */
+export const lockParametersOf = oncePerMethod(({ prototype, name }) => lockParameters(prototype).get(name));
 
 /** The lock parameters of the methods that this prototype declares, without inherited ones. */
 export function lockParameters(prototype: object): ReadonlyMap<MethodName, readonly LockParameter[]> {

@@ -3,7 +3,7 @@ import { LockBusyError, LockError, LockUnavailableError, originalOf } from '../.
 import { toGraphQLResponse, toHttpException, toResponse, toSafeError } from './error-response.js';
 import { mapBuiltInAnswers, prependFilter, type FilterEntry } from '../internals/exception-filters.js';
 import { LockExceptionFilter } from './lock-exception.filter.js';
-import { currentDelivery } from '../messages/delivery.js';
+import { findOpenMessage } from '../calls/open-message.js';
 import {
   AnsweredException,
   answerOf,
@@ -78,14 +78,14 @@ function createDispatcher(filters: readonly FilterEntry[]): FilterEntry {
     const type = host.getType<string>();
     // The refusal may come from a service that the handler of a message has called.
     const isRefusal = error instanceof LockBusyError || error instanceof LockUnavailableError;
-    if (type === 'rpc' && isRefusal) currentDelivery()?.refused(error);
+    if (type === 'rpc' && isRefusal) findOpenMessage()?.refused(error);
     // Most filters can only respond to HTTP requests, so other transports keep the order of Nest. But a failure, such as
     // a lost lock, takes the way of the handler's own errors, where error monitoring sees it.
     const prefersApplication = type === 'http' || toResponse(error).status === 500;
     const first = findFilter(prefersApplication ? others : filters, error);
     if (first && namesLockError(first, error)) {
       const result = first.func(error, host);
-      if (type === 'rpc' && first !== fallback) currentDelivery()?.filtered(result);
+      if (type === 'rpc' && first !== fallback) findOpenMessage()?.filtered(result);
       return result;
     }
     // The stand-in costs two stack traces.

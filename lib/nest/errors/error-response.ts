@@ -11,6 +11,8 @@ import {
   type LockError,
 } from '../../common/errors.js';
 
+export const FIRST_ERROR_STATUS = 400;
+
 /** The response to a client. It never contains keys, holders, tokens or nodes. */
 export interface ErrorResponse {
   readonly status: number;

@@ -3,8 +3,8 @@ import type { ServerResponse } from 'node:http';
 import type { LockError } from '../../common/errors.js';
 import { systemRuntime } from '../../common/runtime.js';
 import { logger } from '../call-logger.js';
-import { FIRST_ERROR_STATUS } from '../http/handler-status.js';
-import { destroyResponse, onResponseEnd } from '../http/response-events.js';
+import { FIRST_ERROR_STATUS } from './error-response.js';
+import { destroyResponse, onResponseEnd } from '../internals/response-events.js';
 import { sentStatusOf } from '../internals/sent-status.js';
 
 /*

@@ -1,9 +1,9 @@
 import type { HttpAdapterHost } from '@nestjs/core';
 import { patch } from '../../common/patch.js';
 import { findScope } from '../../locks/units/lock-scope.js';
-import { findPrototypeOfReplies, type Reply } from '../internals/fastify-reply.js';
+import { findPrototypeOfReplies, type Reply } from './internals/fastify-reply.js';
 import { claimShared } from '../internals/shared-methods.js';
-import { onResponseEnd } from './response-events.js';
+import { onResponseEnd } from '../internals/response-events.js';
 
 /**
  * A reply of Fastify can be awaited, which `return reply.send(…)` does. In Fastify 5.12.10, and with HTTP/2, that wait

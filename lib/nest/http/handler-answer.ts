@@ -1,8 +1,8 @@
 import { HttpException } from '@nestjs/common';
 import type { ServerResponse } from 'node:http';
-import { FIRST_ERROR_STATUS } from './handler-status.js';
+import { FIRST_ERROR_STATUS } from '../errors/error-response.js';
 import { patch } from '../../common/patch.js';
-import { isStream, isWebResponse } from './streams.js';
+import { isStream, isWebResponse } from '../calls/streams.js';
 
 type Method = (...args: unknown[]) => unknown;
 

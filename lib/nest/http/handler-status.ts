@@ -2,9 +2,8 @@ import type { ServerResponse } from 'node:http';
 import { patch } from '../../common/patch.js';
 import { nextTick } from '../../common/runtime.js';
 import { findUnit, runInUnit, type Unit } from '../../locks/units/unit.js';
+import { FIRST_ERROR_STATUS } from '../errors/error-response.js';
 import { runsForRequest } from './request-unit.js';
-
-export const FIRST_ERROR_STATUS = 400;
 
 /** Streams emit these in the context of their connection, although the listeners belong to the handler. */
 const BODY_EVENTS: readonly unknown[] = ['data', 'readable', 'end', 'error', 'close'];

@@ -1,17 +1,17 @@
 import { AsyncResource } from 'node:async_hooks';
-import { isObservable, lastValueFrom, Observable } from 'rxjs';
+import { defer, EMPTY, isObservable, lastValueFrom, Observable } from 'rxjs';
 import { formatDuration } from '../../common/format-duration.js';
 import { systemRuntime } from '../../common/runtime.js';
 import { leaveUndone } from '../../locks/holding/held-lock.js';
 import type { Lock } from '../../locks/lock.js';
-import { markAsSkipped } from '../internals/event-streams.js';
+import { markAsSkipped } from './internals/event-streams.js';
 import { isServerSentEvents } from '../internals/handler-metadata.js';
 import { type HttpResponse } from './http-response.js';
 import { logger } from '../call-logger.js';
-
 import type { MethodCall } from '../calls/method-call.js';
+import { callAsObservable } from '../calls/observable-call.js';
 import { markAsEndless } from './request-unit.js';
-import { destroyResponse, onResponseStart } from './response-events.js';
+import { destroyResponse, onResponseStart } from '../internals/response-events.js';
 import { refuseReturnedHandler } from './returned-handlers.js';
 import { StreamedResult } from './streamed-result.js';
 
@@ -30,12 +30,12 @@ export function callForRequest(call: MethodCall, response: HttpResponse): Promis
         if (response.outcome.hasHandlerFailed(result)) leaveUndone(lock);
         if (!response.isStreamed(result)) return result;
         removeLimits ??= limitResponse(call, response, lock);
-        const streamed = new StreamedResult(call, lock, result, locked);
+        const streamed = new StreamedResult(call, response, lock, result, locked);
         // Nest sends the response only when it has the result.
         resolve(streamed.value);
         if (await Promise.race([streamed.endedWithoutStream, response.waitForEnd()])) return undefined;
         removeLimits();
-        return await streamed.responseEnded(response);
+        return await streamed.responseEnded();
       } finally {
         removeLimits?.();
       }
@@ -46,6 +46,27 @@ export function callForRequest(call: MethodCall, response: HttpResponse): Promis
     };
     const locked: Promise<unknown> = call.withLock(handle, undefined, onSkip);
     locked.then(resolve, reject);
+  });
+}
+
+/** The same for a handler that is declared to return an Observable. */
+export function callAsObservableForRequest(
+  call: MethodCall,
+  response: HttpResponse,
+  onSuccess?: (lock: Lock) => void,
+): Observable<unknown> | Promise<unknown> {
+  // With an Observable, Nest would send the status of the event stream before it is known whether the key is busy.
+  if (isServerSentEvents(call.handler)) return callForRequest(call, response).then((events) => events ?? EMPTY);
+  // With `once`, the outcome of the handler counts, also if an interceptor has stopped waiting for it.
+  if (call.method.workNameOf) return defer(() => callForRequest(call, response));
+  return callAsObservable(call, onSuccess, async (lastValue, lock, complete) => {
+    if (!response.isStreamed(lastValue)) return;
+    const removeLimits = limitResponse(call, response, lock);
+    // Nest sends the last value only when the Observable has completed.
+    complete();
+    await response.waitForEnd();
+    if (response.outcome.hasResponseFailed) leaveUndone(lock);
+    removeLimits();
   });
 }
 
@@ -64,7 +85,7 @@ async function invokeToEnd(call: MethodCall, lock: Lock): Promise<unknown> {
 }
 
 /** Closes the connection when the lock is lost or `streamTimeout` is over. Returns a function that prevents it. */
-export function limitResponse(call: MethodCall, response: HttpResponse, lock: Lock): () => void {
+function limitResponse(call: MethodCall, response: HttpResponse, lock: Lock): () => void {
   const { streamTimeout: streamTimeoutMs } = call.method;
   const removeLossListener = call.onLoss(lock, () => {
     // The signal also aborts if an interceptor cancels the work, and its answer must still reach the client.

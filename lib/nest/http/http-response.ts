@@ -1,15 +1,13 @@
 import { HttpException } from '@nestjs/common';
-import type { HttpAdapterHost } from '@nestjs/core';
-import type { Server, ServerResponse } from 'node:http';
+import type { ServerResponse } from 'node:http';
 import { isObservable } from 'rxjs';
 import { queueMicrotask } from '../../common/runtime.js';
-import type { LockManager } from '../../manager/lock-manager.js';
 import { AnsweredException } from '../errors/started-responses.js';
-import type { RouteParameters } from '../internals/route-parameters.js';
+import type { RouteParameters } from './internals/route-parameters.js';
 import { sentStatusOf } from '../internals/sent-status.js';
-import { FIRST_ERROR_STATUS } from './handler-status.js';
-import { onResponseEnd } from './response-events.js';
-import { isStream } from './streams.js';
+import { FIRST_ERROR_STATUS } from '../errors/error-response.js';
+import { onResponseEnd } from '../internals/response-events.js';
+import { isStream } from '../calls/streams.js';
 import { WorkOutcome } from './work-outcome.js';
 
 /** Not an official status. Access logs show it for a client that has disconnected. */
@@ -122,16 +120,4 @@ export class HttpResponse {
       listener();
     });
   }
-}
-
-const adapterHosts = new WeakMap<LockManager, HttpAdapterHost>();
-
-export function setHttpAdapterHost(manager: LockManager, host: HttpAdapterHost): void {
-  adapterHosts.set(manager, host);
-}
-
-/** Whether the application of this manager accepts HTTP requests. */
-export function hasHttpServer(manager: LockManager): boolean {
-  const server = adapterHosts.get(manager)?.httpAdapter?.getHttpServer() as Server | undefined;
-  return server?.listening ?? false;
 }

@@ -7,7 +7,7 @@ import type { LockManager } from '../../manager/lock-manager.js';
 import { logger } from '../call-logger.js';
 import type { HandlerAttempt } from './handler-attempt.js';
 import type { InterceptorChain } from './interceptor-chain.js';
-import { onResponseEnd } from './response-events.js';
+import { onResponseEnd } from '../internals/response-events.js';
 
 /** An interceptor may never end, and a client must not be able to keep a key busy by leaving. */
 const LONGEST_WAIT_MS = 30_000;

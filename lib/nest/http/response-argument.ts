@@ -1,15 +1,14 @@
 import { type Type } from '@nestjs/common';
 import type { ServerResponse } from 'node:http';
-import { readRouteParameters, type RouteParameters } from '../internals/route-parameters.js';
-import type { ArgumentFactory } from '../internals/locked-routes.js';
+import type { CallArguments } from '../calls/method-call.js';
+import type { LockedMethod } from '../locked-method.js';
+import { readRouteParameters, type RouteParameters } from './internals/route-parameters.js';
+import type { ArgumentFactory } from './internals/locked-routes.js';
 import { HttpResponse } from './http-response.js';
 import { isCopiedPlaceholder, Placeholder } from './response-placeholder.js';
 
 /** The arguments of a call, without the placeholder. */
-export interface CallArguments {
-  readonly args: unknown[];
-  /** For the key and `once`. They lack those that a decorator has appended, which may differ in each call. */
-  readonly keyArgs: unknown[];
+interface RouteArguments extends CallArguments {
   /** Undefined if the call doesn't come from an HTTP request. */
   readonly response: HttpResponse | undefined;
 }
@@ -18,7 +17,7 @@ export interface CallArguments {
  * The argument of a route handler that contains the response. Nest passes it only to handlers that declare `@Res()`.
  * Others get a placeholder as their last argument, because the async context doesn't survive each decorator.
  */
-export class ResponseArgument {
+class ResponseArgument {
   /** Undefined unless the method handles a route. */
   #route: RouteParameters | undefined;
 
@@ -30,7 +29,7 @@ export class ResponseArgument {
   }
 
   /** @param reserved the parameters that the lock fills */
-  takeFrom(args: unknown[], reserved: readonly { readonly index: number }[] | undefined): CallArguments {
+  takeFrom(args: unknown[], reserved: readonly { readonly index: number }[] | undefined): RouteArguments {
     const route = this.#route;
     if (!route) return { args, keyArgs: args, response: undefined };
     const { responseIndex, count } = route;
@@ -50,6 +49,15 @@ export class ResponseArgument {
     const response = toResponse(Placeholder.responseOf(args[position] as Placeholder), route);
     return { args: remaining, keyArgs, response };
   }
+}
+
+// Another copy of this package can have prepared the route.
+const RESPONSE_ARGUMENT = Symbol.for('nestjs-fenced-lock: response argument');
+
+export function responseArgumentOf(
+  method: LockedMethod & { [RESPONSE_ARGUMENT]?: ResponseArgument },
+): ResponseArgument {
+  return (method[RESPONSE_ARGUMENT] ??= new ResponseArgument());
 }
 
 function toResponse(value: unknown, route: RouteParameters): HttpResponse | undefined {

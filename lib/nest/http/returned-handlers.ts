@@ -1,6 +1,6 @@
 import type { MethodCall } from '../calls/method-call.js';
-import { assignedMethodsOf, hasHandlerInterceptor, isReturnedHandler } from '../internals/contract-routers.js';
-import { isRouteHandler } from '../internals/handler-metadata.js';
+import { assignedMethodsOf, hasHandlerInterceptor, isReturnedHandler } from './internals/contract-routers.js';
+import { isRouteHandler } from './internals/route-parameters.js';
 import { decoratedMethod, misuse, type LockedMethod } from '../locked-method.js';
 
 const ONLY_RETURNS_HANDLER =
@@ -15,10 +15,9 @@ export function refuseContractRoute(method: LockedMethod): void {
 }
 
 /**
- * Finds the routes that the start has not recognized, as in a minified bundle. A service can return a function for other
- * reasons.
+ * Finds the routes that the start has not recognized, as in a minified bundle.
  * @throws LockOptionsError
  */
 export function refuseReturnedHandler(call: MethodCall, result: unknown): void {
-  if (isReturnedHandler(result) && isRouteHandler(call.handler)) throw misuse(call.method, ONLY_RETURNS_HANDLER);
+  if (isReturnedHandler(result)) throw misuse(call.method, ONLY_RETURNS_HANDLER);
 }

@@ -8,7 +8,7 @@ import { isServerSentEvents } from '../internals/handler-metadata.js';
 import { toSafeObserver } from '../internals/subscriptions.js';
 import { warnOfCancellation } from '../calls/cancellation-warnings.js';
 import type { HttpResponse } from './http-response.js';
-import { isStream } from './streams.js';
+import { isStream } from '../calls/streams.js';
 import { logger } from '../call-logger.js';
 import type { MethodCall } from '../calls/method-call.js';
 import { ObservableWork } from '../calls/observable-work.js';
@@ -36,6 +36,7 @@ export class StreamedResult {
   /** @param locked settles when the caller may learn of the end */
   constructor(
     private readonly call: MethodCall,
+    private readonly response: HttpResponse,
     private readonly lock: Lock,
     result: unknown,
     private readonly locked: Promise<unknown>,
@@ -47,9 +48,9 @@ export class StreamedResult {
   }
 
   /** Call this when the response has ended. Resolves when the lock can be released. */
-  async responseEnded(response: HttpResponse): Promise<void> {
-    if (this.#isEventStream && isObservable(this.value)) return this.#eventStreamEnded(response);
-    if (response.outcome.hasResponseFailed) leaveUndone(this.lock);
+  async responseEnded(): Promise<void> {
+    if (this.#isEventStream && isObservable(this.value)) return this.#eventStreamEnded();
+    if (this.response.outcome.hasResponseFailed) leaveUndone(this.lock);
     if (!isObservable(this.value)) return;
     // If the client had left before the handler returned, Nest may have yet to subscribe.
     await new Promise<void>(afterPromises);
@@ -58,8 +59,8 @@ export class StreamedResult {
   }
 
   /** Nest ends an event stream with the status 200, even after an error or a disconnect. */
-  #eventStreamEnded(response: HttpResponse): void {
-    if (this.#sentEvents === 'all' && !response.outcome.hasResponseFailed) return;
+  #eventStreamEnded(): void {
+    if (this.#sentEvents === 'all' && !this.response.outcome.hasResponseFailed) return;
     const { call, lock } = this;
     // After a loss, the package itself has closed the connection.
     const hasCallerLeft = this.#sentEvents === 'some' && !lock.loss;
@@ -105,7 +106,7 @@ export class StreamedResult {
   #forwardEvents(events: Observable<unknown>, subscriber: Subscriber<unknown>): Subscription {
     if (!this.call.method.workNameOf) return events.subscribe(subscriber);
     const onLastEvent = (): void => {
-      const { raw } = this.call.response!;
+      const { raw } = this.response;
       if (!raw.destroyed && !raw.req.socket?.destroyed) this.#sentEvents = 'all';
     };
     const caller = toSafeObserver(subscriber);

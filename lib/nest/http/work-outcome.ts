@@ -1,8 +1,9 @@
 import type { ServerResponse } from 'node:http';
-import type { RouteParameters } from '../internals/route-parameters.js';
+import type { RouteParameters } from './internals/route-parameters.js';
 import { HandlerAnswer, isRedirect } from './handler-answer.js';
-import { FIRST_ERROR_STATUS, HandlerStatus } from './handler-status.js';
-import { isWebResponse } from './streams.js';
+import { FIRST_ERROR_STATUS } from '../errors/error-response.js';
+import { HandlerStatus } from './handler-status.js';
+import { isWebResponse } from '../calls/streams.js';
 
 /**
  * Whether the work of a route handler has succeeded, so that `once` may mark it as done. That is independent of what

@@ -1,125 +1,14 @@
-import { promisify } from 'node:util';
-import { patch } from '../../common/patch.js';
-import { runAsInvoked } from '../invocation.js';
-import { describeMethod } from '../locked-method.js';
-import { instancesWith, type NestModule } from './container.js';
-import { isEventEmitterModule, runAsListener } from './listeners.js';
-
 /*
- * The places where Nest's packages call the handlers of the application, which need no `@WithLock` to call a locked
- * service. If a version lacks such a place, only handlers with `@WithLock` are known.
+ * Features wrap the places where Nest's packages call the handlers of the application, because a handler needs no
+ * `@WithLock` to call a locked service. If a version lacks such a place, only handlers with `@WithLock` are known.
  */
 
 /** Makes one call of a handler. `name` is a function, because few calls need it. */
 export type RunHandler = (name: () => string, args: readonly unknown[], handler: () => unknown) => unknown;
 
-type Handler = (...args: unknown[]) => unknown;
-
-interface SubscribersLoader {
-  wrapFunctionInTryCatchBlocks(instance: object, name: string, args: unknown[], ...others: unknown[]): unknown;
-}
-
-/** For `@OnEvent`. */
-export function wrapListeners(modules: Iterable<NestModule>, run: RunHandler): void {
-  const found = [...modules].filter(isEventEmitterModule);
-  for (const loader of instancesWith<SubscribersLoader>(found, 'wrapFunctionInTryCatchBlocks')) {
-    patch(loader, 'wrapFunctionInTryCatchBlocks', (callListener, instance, name, args, ...others) =>
-      run(
-        () => describeMethod(instance, name),
-        args,
-        () => runAsListener(instance, name, () => callListener(instance, name, args, ...others)),
-      ),
-    );
-  }
-}
-
-interface EventBus {
-  /** Only sagas use it. */
-  commandBus: { execute: Handler };
-  /** Creates the request-scoped handlers. */
-  moduleRef: { resolve(...args: unknown[]): Promise<object> };
-  readonly registerSagas: unknown;
-  /** Gets the wrapper of the provider, or before version 11 its instance. */
-  bind(handler: { readonly instance?: object }, ...others: unknown[]): unknown;
-}
-
-/** For `@EventsHandler` classes, and for the commands of sagas. Call it before the bootstrap. */
-export function wrapEventBuses(modules: Iterable<NestModule>, run: RunHandler): void {
-  const found = [...modules].filter(({ metatype }) => metatype.name === 'CqrsModule');
-  for (const bus of instancesWith<EventBus>(found, 'commandBus', 'moduleRef', 'registerSagas', 'bind')) {
-    const { moduleRef } = bus;
-    const resolve: Handler = async (...args) => withWrappedMethod(await moduleRef.resolve(...args), 'handle', run);
-    bus.moduleRef = withMethod(moduleRef, 'resolve', resolve);
-    bus.commandBus = withWrappedMethod(bus.commandBus, 'execute', (_, ...call) => run(() => 'a saga', ...call));
-    patch(bus, 'bind', (bind, handler, ...others) => {
-      if ('handle' in handler) return bind(withWrappedMethod(handler, 'handle', run), ...others);
-      const get = (): unknown => handler.instance && withWrappedMethod(handler.instance, 'handle', run);
-      return bind(Object.create(handler, { instance: { get } }) as typeof handler, ...others);
-    });
-  }
-}
-
-interface BullExplorer {
-  handleListener(instance: object, name: string, ...others: unknown[]): unknown;
-  explore(): unknown;
-  handleProcessor(instance: object, name: string, queue: { process: Handler }, ...others: unknown[]): unknown;
-}
-
-/** For `@Process` of `@nestjs/bull`. Must be called before `onModuleInit` of that package. */
-export function wrapBullProcessors(modules: Iterable<NestModule>, run: RunHandler): void {
-  const found = [...modules].filter(({ metatype }) => 'registerQueue' in metatype);
-  for (const explorer of instancesWith<BullExplorer>(found, 'handleProcessor', 'handleListener')) {
-    patch(explorer, 'explore', (explore) => runAsInvoked('queue', undefined, explore));
-    patch(explorer, 'handleProcessor', (handleProcessor, instance, name, queue, ...others) => {
-      const nameOf = (): string => describeMethod(instance, name);
-      const apply = (processor: Handler, self: unknown, [job, done]: unknown[]): unknown => {
-        if (typeof done !== 'function') return run(nameOf, [job], () => processor.call(self, job));
-        // Such a job lasts until its processor calls back.
-        const ended = run(nameOf, [job], promisify(processor.bind(self, job))) as Promise<unknown>;
-        return void ended.then((result) => done(null, result), done as Handler);
-      };
-      // A Proxy keeps `length`, by which Bull decides whether the processor gets a callback.
-      const wrap = (argument: unknown): unknown =>
-        typeof argument === 'function' ? new Proxy(argument as Handler, { apply }) : argument;
-      const process: Handler = (...args) => queue.process(...args.map(wrap));
-      return handleProcessor(instance, name, withMethod(queue, 'process', process), ...others);
-    });
-  }
-}
-
-/** The methods with which `@nestjs/bullmq` registers a listener. */
-const QUEUE_LISTENER_METHODS = ['handleWorkerEvents', 'handleQueueEvents'] as const;
-
-type BullMqExplorer = Record<
-  (typeof QUEUE_LISTENER_METHODS)[number],
-  (name: string, provider: { readonly instance: object }, ...others: unknown[]) => unknown
->;
-
-/** For `@OnWorkerEvent`, `@OnQueueEvent` and its short forms. Must be called before `onModuleInit` of their packages. */
-export function wrapQueueListeners(modules: Iterable<NestModule>, run: RunHandler): void {
-  const found = [...modules].filter(({ metatype }) => 'registerQueue' in metatype);
-  for (const explorer of instancesWith<BullMqExplorer>(found, ...QUEUE_LISTENER_METHODS)) {
-    for (const method of QUEUE_LISTENER_METHODS) {
-      patch(explorer, method, (register, name, provider, ...others) => {
-        const instance = withWrappedMethod(provider.instance, name, run);
-        return register(name, Object.create(provider, { instance: { value: instance } }) as typeof provider, ...others);
-      });
-    }
-  }
-  for (const explorer of instancesWith<BullExplorer>(found, 'handleProcessor', 'handleListener')) {
-    patch(explorer, 'handleListener', (register, instance, name, ...others) =>
-      register(withWrappedMethod(instance, name, run), name, ...others),
-    );
-  }
-}
-
-function withWrappedMethod<T extends object>(target: T, name: string, run: RunHandler): T {
-  const nameOf = (): string => describeMethod(target, name);
-  const methods = target as Record<string, Handler>;
-  return withMethod(target, name, (...args) => run(nameOf, args, () => methods[name]!(...args)));
-}
+export type Handler = (...args: unknown[]) => unknown;
 
 /** Returns a stand-in for the package, so that the object stays as the application and its tests know it. */
-function withMethod<T extends object>(target: T, name: string, method: Handler): T {
+export function withMethod<T extends object>(target: T, name: string, method: Handler): T {
   return new Proxy(target, { get: (_, key) => (key === name ? method : Reflect.get(target, key)) });
 }

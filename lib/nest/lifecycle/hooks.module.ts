@@ -1,20 +1,15 @@
 import { Inject, Module, type FactoryProvider } from '@nestjs/common';
 import { HttpAdapterHost, LazyModuleLoader, ModulesContainer } from '@nestjs/core';
-import { observeHandlers } from '../calls/observe-handlers.js';
-import { runQueueJob } from '../calls/queue-job-unit.js';
-import { toEventStreamError, toGraphQLError } from '../errors/application-filters.js';
-import { hasControllerMethod } from '../internals/container.js';
-import { patchEventStreams } from '../internals/event-streams.js';
+import { LeaderElections } from '../elections/leader-elections.js';
+import { toGraphQLError } from '../errors/application-filters.js';
+import { FEATURES } from '../features.js';
 import { mapResolverErrors } from '../internals/graphql-resolvers.js';
-import { isServerSentEvents } from '../internals/handler-metadata.js';
 import { HOOK_ORDER_CHECK } from '../internals/hook-order-check.js';
 import { HookPhases } from '../internals/hook-phases.js';
-import { wrapProcessors } from '../internals/queue-workers.js';
-import { SchedulerObserver } from '../internals/scheduler.js';
-import { checkInternals } from '../internals/startup-check.js';
+import { checkInternals } from './startup-check.js';
+import { SchedulerObserver } from '../schedule/internals/scheduler.js';
 import { ApplicationShutdown } from './application-shutdown.js';
 import { CloseCalls } from './close-calls.js';
-import { LeaderElections } from './leader-elections.js';
 import { oncePerApplication } from './once-per-application.js';
 import { ReadyModules } from './ready-modules.js';
 import { StartupWarnings } from './startup-warnings.js';
@@ -55,11 +50,9 @@ export class LockHooksModule {
           readyModules.start(loader);
           checkInternals(modules);
           mapResolverErrors(modules, toGraphQLError);
-          if (hasControllerMethod(modules, isServerSentEvents)) patchEventStreams(toEventStreamError);
-          observeHandlers(modules);
+          for (const feature of FEATURES) feature.observe?.(modules);
           shutdown.setStartingUp(true);
           shutdown.watchRequests();
-          wrapProcessors(modules.values(), runQueueJob);
           shutdown.watchProcess();
         },
       },

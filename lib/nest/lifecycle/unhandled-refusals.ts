@@ -1,5 +1,3 @@
-import type { HttpAdapterHost } from '@nestjs/core';
-import type { Server } from 'node:http';
 import { errorObservers } from '../../common/error-observers.js';
 import {
   LockBusyError,
@@ -9,13 +7,10 @@ import {
   LockUnavailableError,
   StaleTokenError,
 } from '../../common/errors.js';
-import { patch } from '../../common/patch.js';
 import { stackOf } from '../../common/redact.js';
 import { setImmediate } from '../../common/runtime.js';
 import { UnawaitedCallError } from '../../fencing/transactions/nesting.js';
 import { currentUnits } from '../../locks/units/unit.js';
-import { onFirstExpressRequest } from '../internals/express-requests.js';
-import type { NestServer } from '../internals/microservices.js';
 import { findInvoker } from '../invocation.js';
 import { createLogger } from '../logger.js';
 import { Applications } from './process-wide.js';
@@ -56,22 +51,12 @@ export class UnhandledRefusals implements RejectionHandler {
     if (--this.#liveErrors === 0) rejectionListener().delete(this);
   });
 
-  constructor(private readonly http: HttpAdapterHost) {}
-
-  watchMicroservice(server: NestServer): void {
-    patch(server, 'listen', (listen, ...args) => {
-      this.#hasListened = true;
-      return listen(...args);
-    });
+  serverListens(): void {
+    this.#hasListened = true;
   }
 
   applicationStarts(): void {
     openApplications.add(this);
-    const server = this.http.httpAdapter?.getHttpServer() as Server | undefined;
-    // A test can replace the adapter, and a serverless one has no such server.
-    server?.once?.('listening', () => (this.#hasListened = true));
-    // The application can call only `init()`, and pass Express to servers of its own.
-    onFirstExpressRequest(this.http.httpAdapter, () => (this.#hasListened = true));
   }
 
   applicationStarted(): void {

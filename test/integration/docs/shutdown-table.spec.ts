@@ -9,7 +9,7 @@ import { get, type IncomingMessage } from 'node:http';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { from } from 'rxjs';
-import { runQueueJob } from '../../../lib/nest/calls/queue-job-unit.js';
+import { runQueueJob } from '../../../lib/nest/queues/queue-job-unit.js';
 import { jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../support/locks/job-application.js';
 import { tables } from './markdown.js';
 import { root } from './root.js';

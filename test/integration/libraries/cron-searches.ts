@@ -1,7 +1,7 @@
 import { createRequire } from 'node:module';
 import { readStoredSchedule } from '../../../lib/jobs/schedule/stored-schedule.js';
-import { enforceSchedule, type CronTime } from '../../../lib/nest/internals/cron-job.js';
-import { readFields } from '../../../lib/nest/internals/parsed-fields.js';
+import { enforceSchedule, type CronTime } from '../../../lib/nest/schedule/internals/cron-job.js';
+import { readFields } from '../../../lib/nest/schedule/internals/parsed-fields.js';
 import { Prng } from '../../verification/simulation/prng.js';
 
 type CronTimeClass = new (expression: string, zone?: string, utcOffset?: number) => CronTime;

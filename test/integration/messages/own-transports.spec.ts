@@ -5,7 +5,7 @@ import { Test } from '@nestjs/testing';
 import { DistributedLockModule, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
 import { FaultyStore } from 'nestjs-fenced-lock/testing';
 import { lastValueFrom, of } from 'rxjs';
-import { watchAnswers } from '../../../lib/nest/internals/answers.js';
+import { watchAnswers } from '../../../lib/nest/messages/internals/answers.js';
 import { eventually } from '../../support/eventually.js';
 import { instruments } from '../../support/locks/instruments.js';
 import { onTestFinished } from '../../support/on-test-finished.js';

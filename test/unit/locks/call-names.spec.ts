@@ -6,7 +6,7 @@ import { LockManager, WithLock, type LockKey, type WithLockDecoratorOptions } fr
 import { withLocks } from 'nestjs-fenced-lock/testing';
 import { toClaim } from '../../../lib/fencing/fence.js';
 import { shortHash } from '../../../lib/jobs/job-identity.js';
-import { toJob } from '../../../lib/nest/jobs/method-job.js';
+import { toJob } from '../../../lib/nest/schedule/method-job.js';
 import { lockedMethods } from '../../../lib/nest/locked-method.js';
 import { DUE, jobClass, passUntil, setUpApplications, UTC } from '../../support/locks/job-application.js';
 import { manualLocks } from '../../support/locks/manual-locks.js';

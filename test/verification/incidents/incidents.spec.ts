@@ -107,7 +107,7 @@ afterEach(async () => {
   await stopAll(nodes);
 });
 
-// A job that is removed by mistake is reported after more than a minute, so test/unit/nest/job-monitor.spec.ts tests it.
+// A job that is removed by mistake is reported after more than a minute, so a unit test of the job monitor tests it.
 describe('The first sign of an incident leads to its cause:', () => {
   it('a wrong clock is in the log and the health of its instance, and in `status` on its machine', async () => {
     const [wrong, ...others] = await Promise.all([

@@ -1,6 +1,6 @@
 /** Compares a year of runs in all time zones with an independent calculation, and sends or prints the result. */
 import { CronTime } from 'cron';
-import { enforceSchedule, tickAt } from '../../../lib/nest/internals/cron-job.js';
+import { enforceSchedule, tickAt } from '../../../lib/nest/schedule/internals/cron-job.js';
 
 const [STEP_MS, HOUR_MS, DAY_MS] = [900_000, 3_600_000, 86_400_000];
 const [START, END] = [Date.UTC(2026, 0, 2), Date.UTC(2027, 0, 2)];

@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { Cron, Interval, SchedulerRegistry, type CronOptions } from '@nestjs/schedule';
 import { LockManager, WithLock, type WithLockDecoratorOptions } from 'nestjs-fenced-lock';
-import { SchedulerObserver } from '../../../../lib/nest/internals/scheduler.js';
+import { SchedulerObserver } from '../../../../lib/nest/schedule/internals/scheduler.js';
 import { PHRASES } from '../../../support/phrases.js';
 import { jobClass, MONTHLY, pass, setUpApplications, sleep, UTC } from '../../../support/locks/job-application.js';
 

@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { CronExpression } from '@nestjs/schedule';
 import { CronTime } from 'cron';
 import { readStoredSchedule } from '../../../../lib/jobs/schedule/stored-schedule.js';
-import { enforceSchedule } from '../../../../lib/nest/internals/cron-job.js';
+import { enforceSchedule } from '../../../../lib/nest/schedule/internals/cron-job.js';
 
 const ZONE = 'Europe/Berlin';
 

@@ -6,7 +6,7 @@ import { pause } from '../../../../lib/common/promises.js';
 import { Keeper } from '../../../../lib/locks/keeping/keeper.js';
 import { runInUnit, runInUnits } from '../../../../lib/locks/units/unit.js';
 import { HandlerUnit } from '../../../../lib/nest/calls/handler-unit.js';
-import { runQueueJob } from '../../../../lib/nest/calls/queue-job-unit.js';
+import { runQueueJob } from '../../../../lib/nest/queues/queue-job-unit.js';
 import { manualLocks, watch, withMethods } from '../../../support/locks/manual-locks.js';
 
 type Work = () => Promise<unknown>;

@@ -3,7 +3,7 @@ import { LockBusyError, LockManager, WithLock, type WithLockOptions } from 'nest
 import { withLocks } from 'nestjs-fenced-lock/testing';
 import { pause } from '../../../../lib/common/promises.js';
 import { HandlerUnit } from '../../../../lib/nest/calls/handler-unit.js';
-import { runQueueJob } from '../../../../lib/nest/calls/queue-job-unit.js';
+import { runQueueJob } from '../../../../lib/nest/queues/queue-job-unit.js';
 import { runAsInvoked } from '../../../../lib/nest/invocation.js';
 import { FakeTransaction } from '../../../integration/nest/fake-transaction.js';
 import { provided } from '../../../support/locks/provided-transaction.js';

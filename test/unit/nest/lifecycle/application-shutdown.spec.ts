@@ -6,11 +6,11 @@ import { DistributedLockModule, LockManager, MemoryStore, WithLock } from 'nestj
 import { once } from 'node:events';
 import type { Server as HttpServer } from 'node:http';
 import { connect, type AddressInfo } from 'node:net';
-import { runQueueJob } from '../../../../lib/nest/calls/queue-job-unit.js';
+import { runQueueJob } from '../../../../lib/nest/queues/queue-job-unit.js';
 import { ApplicationShutdown } from '../../../../lib/nest/lifecycle/application-shutdown.js';
-import { QueuePauses } from '../../../../lib/nest/lifecycle/queue-pauses.js';
+import { QueuePauses } from '../../../../lib/nest/queues/queue-pauses.js';
 import { signalListener } from '../../../../lib/nest/lifecycle/signal-listener.js';
-import { PROCESSOR_METADATA } from '../../../../lib/nest/internals/queue-workers.js';
+import { PROCESSOR_METADATA } from '../../../../lib/nest/queues/internals/queue-workers.js';
 import { watch } from '../../../support/locks/manual-locks.js';
 import { onTestFinished } from '../../../support/on-test-finished.js';
 

@@ -9,7 +9,7 @@ import { AsyncResource } from 'node:async_hooks';
 import { EventEmitter } from 'node:events';
 import { setImmediate } from 'node:timers/promises';
 import { config as rxjsConfig } from 'rxjs';
-import { runQueueJob } from '../../../../lib/nest/calls/queue-job-unit.js';
+import { runQueueJob } from '../../../../lib/nest/queues/queue-job-unit.js';
 import { onTestFinished } from '../../../support/on-test-finished.js';
 
 /** Has the listeners of the process, apart from those of Jest. */

@@ -10,7 +10,11 @@ import {
 } from '../../../../lib/common/errors.js';
 import { findHandler } from '../../../../lib/locks/units/unit.js';
 import { logger } from '../../../../lib/nest/call-logger.js';
-import type { Acknowledgment, Envelope, Settlement } from '../../../../lib/nest/internals/transports/transport.js';
+import type {
+  Acknowledgment,
+  Envelope,
+  Settlement,
+} from '../../../../lib/nest/messages/internals/transports/transport.js';
 import { currentDelivery, Delivery, type DeliveryContext } from '../../../../lib/nest/messages/delivery.js';
 import { onTestFinished } from '../../../support/on-test-finished.js';
 

@@ -6,7 +6,7 @@ import { withLocks } from 'nestjs-fenced-lock/testing';
 import { PassThrough } from 'node:stream';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { count, forkJoin, lastValueFrom, Observable, toArray } from 'rxjs';
-import type { NestServer } from '../../../../lib/nest/internals/microservices.js';
+import type { NestServer } from '../../../../lib/nest/messages/internals/microservices.js';
 import { MessageServer } from '../../../../lib/nest/messages/message-server.js';
 import { manualLocks } from '../../../support/locks/manual-locks.js';
 

@@ -1,7 +1,7 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { setImmediate } from 'node:timers/promises';
 import { LockBusyError } from '../../../../lib/common/errors.js';
-import type { MessageHandler } from '../../../../lib/nest/internals/microservices.js';
+import type { MessageHandler } from '../../../../lib/nest/messages/internals/microservices.js';
 import { currentDelivery } from '../../../../lib/nest/messages/delivery.js';
 import { MessageServer } from '../../../../lib/nest/messages/message-server.js';
 import { watch } from '../../../support/locks/manual-locks.js';

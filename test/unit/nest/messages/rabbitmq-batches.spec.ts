@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { rabbitMqTransport } from '../../../../lib/nest/internals/transports/rabbitmq.js';
+import { rabbitMqTransport } from '../../../../lib/nest/messages/internals/transports/rabbitmq.js';
 import { watch } from '../../../support/locks/manual-locks.js';
 
 const messageWith = (deliveryTag: number) => ({ fields: { deliveryTag }, properties: {} });

@@ -1,7 +1,7 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { EventEmitter } from 'node:events';
-import { natsTransport } from '../../../../lib/nest/internals/transports/nats.js';
-import { rabbitMqTransport } from '../../../../lib/nest/internals/transports/rabbitmq.js';
+import { natsTransport } from '../../../../lib/nest/messages/internals/transports/nats.js';
+import { rabbitMqTransport } from '../../../../lib/nest/messages/internals/transports/rabbitmq.js';
 
 /** A channel of `amqplib` with Nest's consumer on it. `sent` has the calls that have reached the broker. */
 async function rabbitMq(noAck = false) {

@@ -1,0 +1,188 @@
+import { msUntil } from '../../common/deadline.js';
+import { toMs } from '../../common/duration.js';
+import { LockBusyError, LockShutdownError, LockUnavailableError } from '../../common/errors.js';
+import { toKeys } from '../../common/lock-key.js';
+import { systemRuntime } from '../../common/runtime.js';
+import { HeldLock } from '../../locks/holding/held-lock.js';
+import type { Lock } from '../../locks/lock.js';
+import type { LockSettings } from '../../locks/lock.options.js';
+import { LockManager } from '../../manager/lock-manager.js';
+import { callDirectly } from '../calls/direct-call.js';
+import { logger } from '../call-logger.js';
+import { isOverridden, type LockedMethod } from '../locked-method.js';
+import { HandlerUnit, type Traits } from '../calls/handler-unit.js';
+import { QueueJobOrder } from './queue-job-order.js';
+import type { Caller, LockRequest, MethodCall } from '../calls/method-call.js';
+import { canFollow, canPostpone, hasLimitedStarts, postpone, type QueueJob } from './postponement.js';
+import { PostponedQueueJobs } from './postponed-queue-jobs.js';
+import { findQueueJob } from './queue-job-unit.js';
+
+type Refusal = LockBusyError | LockUnavailableError;
+
+const postponedQueueJobs = new WeakMap<LockManager, PostponedQueueJobs>();
+const ordersOfWorkers = new WeakMap<object, QueueJobOrder>();
+
+/** Chooses for one call of `process` of a BullMQ processor. */
+export function processorCallerOf(method: LockedMethod, instance: object, job: unknown): Caller {
+  const { onBusy } = method;
+  if (canPostpone(job)) {
+    if (onBusy === 'postpone') return new PostponingCaller(job);
+    // A method that overrides this one may have done a part of the work, which a default must not repeat.
+    if (onBusy === undefined && !hasLimitedStarts(job) && !isOverridden(method, Object.getPrototypeOf(instance)))
+      return new PostponingCaller(job);
+  }
+  const isFromWorker = findQueueJob() !== undefined || typeof (job as QueueJob | undefined)?.token === 'string';
+  if (isFromWorker) return waitingCaller;
+  return onBusy === 'postpone' ? { hasQueueJob, adjust: withoutDefaultWait } : { hasQueueJob };
+}
+
+/** A queue passes its job, and other code that calls a processor often passes nothing. */
+export function hasQueueJob({ args: [first] }: MethodCall): boolean {
+  return typeof first === 'object' && first !== null;
+}
+
+/** A job that waits would keep its worker from other jobs. */
+function withoutDefaultWait(_: MethodCall, request: LockRequest): LockRequest {
+  const { options } = request;
+  return options.wait === undefined ? { ...request, options: { ...options, wait: 0 } } : request;
+}
+
+/** A worker of BullMQ that doesn't postpone the job. A call waits, and a refusal fails the job. */
+const waitingCaller: Caller = {
+  call: (call) => callProcessor(call),
+  hasQueueJob,
+  onRefused: failQueueJob,
+};
+
+function callProcessor(call: MethodCall, traits?: Traits): unknown {
+  const job = findQueueJob();
+  const describe = (): string => call.instanceName;
+  // If a worker makes the call, its job has a unit that says so. Other code can await the method.
+  const unit = new HandlerUnit([], {
+    isDetached: false,
+    occupiesWorker: true,
+    limitsFirstWait: true,
+    describe,
+    ...traits,
+  });
+  if (call.method.onBusy === 'throw') job?.keepOutcome();
+  // The lock of a method that has returned can still be lost, but its work must not run again.
+  return unit.run(() => callDirectly(call, () => job?.keepOutcome()));
+}
+
+/** Queues log nothing about a failed job, and by default don't repeat it. */
+export function failQueueJob({ method, instanceName }: MethodCall, error: unknown): never {
+  if (isRefusal(error) && method.onBusy !== 'throw' && !findQueueJob()?.returnsToQueue)
+    logger.error(`A job of ${instanceName} has failed, because it has not got its lock. ${error.fullMessage}`);
+  throw error;
+}
+
+/**
+ * A worker of BullMQ that takes a refused job back. A call ends with its method. A shutdown closes the worker first.
+ * The refusal of a further lock would make the earlier part of the job run again, so it postpones only on request.
+ */
+class PostponingCaller implements Caller {
+  readonly hasQueueJob = hasQueueJob;
+  readonly adjust = withoutDefaultWait;
+  /** Set if this call has given the job a place in an order. */
+  #order: QueueJobOrder | undefined;
+  /** On the monotonic clock. */
+  #minHoldEndsAt = 0;
+
+  constructor(private readonly job: QueueJob) {}
+
+  call(call: MethodCall): unknown {
+    return call.method.returnsObservable ? callDirectly(call) : this.#callInOrder(call);
+  }
+
+  beforeLock(call: MethodCall, keys: string | readonly string[]): Promise<never> | undefined {
+    const order = findOrder(call, this.job);
+    if (!order || order.isInWorker(this.job)) return undefined;
+    const { slots = 1, wait = 0, ttl } = call.method.options;
+    const ttlMs = ttl === undefined ? call.manager.context.defaults.ttlMs : toMs('ttl', ttl);
+    this.#order = order;
+    const isAdmitted = order.admit(this.job, { keys: toKeys(keys), slots, ttlMs, waits: toMs('wait', wait) > 0 });
+    return isAdmitted ? undefined : this.#holdBack(call, order);
+  }
+
+  async onRefused(call: MethodCall, error: unknown): Promise<void> {
+    if (!isRefusal(error)) throw error;
+    await this.#postpone(call, error, call.method.options.slots);
+  }
+
+  onGranted(call: MethodCall, lock: Lock): void {
+    this.#order?.onGranted(this.job);
+    // A mock of the manager can pass anything.
+    if (!(lock instanceof HeldLock)) return;
+    const minHold = call.method.options.minHold ?? call.manager.defaults?.minHold;
+    if (minHold === undefined || lock.mode === 'shared') return;
+    this.#minHoldEndsAt = systemRuntime.clock.monotonic() + toMs('minHold', minHold);
+  }
+
+  onReleased(call: MethodCall, keys: readonly string[]): void {
+    const keptForMs = msUntil(systemRuntime.clock, this.#minHoldEndsAt);
+    for (const key of keys) postponedQueueJobs.get(call.manager)?.onReleased(key, keptForMs);
+  }
+
+  async #callInOrder(call: MethodCall): Promise<unknown> {
+    try {
+      if (call.method.onBusy === 'postpone') return await this.#callAndPostponeRefusals(call);
+      return await callProcessor(call);
+    } finally {
+      this.#order?.onEnded(this.job);
+    }
+  }
+
+  /** Postpones a job that has come before its turn, and rejects as `#postpone` does. */
+  async #holdBack(call: MethodCall, order: QueueJobOrder): Promise<never> {
+    logger.debug(`Postponed a job of ${call.instanceName}, because an earlier job waits for the same key.`);
+    const postponed = await postpone(this.job);
+    order.onHeldBack(this.job, postponed.delayMs);
+    throw postponed;
+  }
+
+  async #callAndPostponeRefusals(call: MethodCall): Promise<unknown> {
+    const settingsOfRefusals = new WeakMap<Refusal, LockSettings>();
+    const callRefused = (error: unknown, settings: LockSettings): unknown =>
+      isRefusal(error) && settingsOfRefusals.set(error, settings);
+    try {
+      return await callProcessor(call, { waitsByDefault: false, callRefused });
+    } catch (error) {
+      // Other code throws such errors too, and could do so at each start of the job.
+      if (!isRefusal(error) || !(settingsOfRefusals.has(error) || error instanceof LockShutdownError)) throw error;
+      return this.#postpone(call, error, settingsOfRefusals.get(error)?.slots);
+    }
+  }
+
+  /** Rejects with the error by which the worker learns that the job is back in its queue. */
+  async #postpone({ instanceName, manager }: MethodCall, error: Refusal, slots = 1): Promise<never> {
+    const { job } = this;
+    const isBusy = error instanceof LockBusyError;
+    logger.debug(`Postponed a job of ${instanceName}. ${isBusy ? error.situation : error.fullMessage}`);
+    const postponed = await postpone(job);
+    if (this.#order) this.#order.onRefused(job, postponed.delayMs, isBusy ? { key: error.key, slots } : undefined);
+    else if (isBusy && manager instanceof LockManager)
+      postponedQueueJobsOf(manager).add(error.key, job, postponed.delayMs, slots);
+    throw postponed;
+  }
+}
+
+function postponedQueueJobsOf(manager: LockManager): PostponedQueueJobs {
+  return postponedQueueJobs.getOrInsertComputed(manager, () => new PostponedQueueJobs(manager));
+}
+
+/** Readers don't exclude each other, so they have no order. */
+function findOrder({ manager, method }: MethodCall, job: QueueJob): QueueJobOrder | undefined {
+  if (method.options.mode === 'shared' || method.returnsObservable) return undefined;
+  if (!(manager instanceof LockManager) || !canFollow(job)) return undefined;
+  const worker = job.queue!;
+  return ordersOfWorkers.getOrInsertComputed(worker, () => {
+    const order = new QueueJobOrder(postponedQueueJobsOf(manager), manager.context.shutdown);
+    worker.on?.('active', (fetched) => order.onFetched(fetched));
+    return order;
+  });
+}
+
+function isRefusal(error: unknown): error is Refusal {
+  return error instanceof LockBusyError || error instanceof LockUnavailableError;
+}
