@@ -33,7 +33,8 @@ const WAIT_FOR_HOLDER =
 const LEADER_KEEPS_KEY = "A leader keeps its key, so waiting can't help.";
 const SHARE_LOCK =
   'Pass `reentrant: true` to this call to share the lock already held. ' +
-  'The outer call must take all keys of this one, and exclusively unless both have the same `mode` or `slots`.';
+  'The outer call must take all keys of this one, and exclusively unless both have the same `mode` or `slots`. ' +
+  'If the holder has an open transaction, this call must work in it, or come after its commit.';
 const USE_OTHER_KEY = "A call with `once` can't share a lock, so give the outer call another key.";
 /** With another key, the completion marker would outlast a rollback of the outer transaction. */
 const MOVE_ONCE =

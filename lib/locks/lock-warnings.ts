@@ -115,6 +115,7 @@ export class LockWarnings {
     this.logError(
       `The work under lock ${quote(key)} has committed a transaction of its own, and then that of its caller was rolled back. ` +
         'It has no completion marker, so it can run again, and repeat what it has committed. ' +
+        'If it belongs into the transaction of its caller, send its statements through that one. ' +
         'If that commit saves all of its work, call `await lock.complete()` after it. ' +
         'Leave it as it is if the work also writes in the transaction of its caller, because only a repeat saves those writes.',
     );
