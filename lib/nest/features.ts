@@ -8,7 +8,10 @@ import { messages } from './messages/index.js';
 import { queues } from './queues/index.js';
 import { schedule } from './schedule/index.js';
 
-/** A route and a schedule only add to a call, so they come before the features that make one. */
+/**
+ * A route and a schedule only add to a call, so they come before the features that make one. The schedule is the second,
+ * because a run replaces what a route has added.
+ */
 export const FEATURES: readonly Feature[] = [routes, schedule, queues, messages, listeners, elections];
 
 /** If a method has the decorators of several features that make a call, the first one does. */

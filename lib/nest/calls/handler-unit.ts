@@ -17,6 +17,8 @@ export type Traits = Pick<
 export class HandlerUnit implements Unit {
   waitsByDefault = true;
   readonly isDetached: boolean = true;
+  /** Whether a worker has made the call for a job of its queue. */
+  readonly isQueueJob: boolean = false;
   /** These are undefined after the end, because code that outlives the handler keeps this object. */
   describe: Unit['describe'];
   callRefused: Unit['callRefused'];

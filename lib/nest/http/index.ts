@@ -29,8 +29,10 @@ export const routes: Feature = {
     if (hasControllerMethod(modules, isServerSentEvents)) patchEventStreams(toEventStreamError);
   },
   findCaller(method, _, received) {
-    if (!isRoute(method)) return undefined;
-    const { response, args, keyArgs } = responseArgumentOf(method).takeFrom(received, lockParametersOf(method));
+    const argument = responseArgumentOf(method);
+    // A spy of a test can have hidden the route at the first call.
+    if (!argument.isLocated && !isRoute(method)) return undefined;
+    const { response, args, keyArgs } = argument.takeFrom(received, lockParametersOf(method));
     return response ? new RouteCaller(response, { args, keyArgs }) : callerWithoutRequest({ args, keyArgs });
   },
 };

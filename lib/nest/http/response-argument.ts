@@ -21,6 +21,10 @@ class ResponseArgument {
   /** Undefined unless the method handles a route. */
   #route: RouteParameters | undefined;
 
+  get isLocated(): boolean {
+    return this.#route !== undefined;
+  }
+
   /** Reads the parameters of a route handler. Returns a function that creates its placeholder, if it has no `@Res()`. */
   locate(controller: Type, name: string | symbol, wrapper: object): ArgumentFactory | undefined {
     this.#route = readRouteParameters(controller, name);

@@ -2,7 +2,7 @@ import { lockParametersOf } from '../decorators/lock-parameter.decorators.js';
 import { callDirectly } from '../calls/direct-call.js';
 import { runQueueJob } from './queue-job-unit.js';
 import type { Caller, MethodCall } from '../calls/method-call.js';
-import { failQueueJob, hasQueueJob } from './bullmq-call.js';
+import { failQueueJob, hasQueueJob } from './queue-call.js';
 
 type Done = (error?: unknown, result?: unknown) => void;
 

@@ -1,6 +1,6 @@
 import { msUntil } from '../../common/deadline.js';
 import { toMs } from '../../common/duration.js';
-import { LockBusyError, LockShutdownError, LockUnavailableError } from '../../common/errors.js';
+import { LockBusyError, LockShutdownError } from '../../common/errors.js';
 import { toKeys } from '../../common/lock-key.js';
 import { systemRuntime } from '../../common/runtime.js';
 import { HeldLock } from '../../locks/holding/held-lock.js';
@@ -15,9 +15,8 @@ import { QueueJobOrder } from './queue-job-order.js';
 import type { Caller, LockRequest, MethodCall } from '../calls/method-call.js';
 import { canFollow, canPostpone, hasLimitedStarts, postpone, type QueueJob } from './postponement.js';
 import { PostponedQueueJobs } from './postponed-queue-jobs.js';
+import { failQueueJob, hasQueueJob, isRefusal, type Refusal } from './queue-call.js';
 import { findQueueJob } from './queue-job-unit.js';
-
-type Refusal = LockBusyError | LockUnavailableError;
 
 const postponedQueueJobs = new WeakMap<LockManager, PostponedQueueJobs>();
 const ordersOfWorkers = new WeakMap<object, QueueJobOrder>();
@@ -34,11 +33,6 @@ export function processorCallerOf(method: LockedMethod, instance: object, job: u
   const isFromWorker = findQueueJob() !== undefined || typeof (job as QueueJob | undefined)?.token === 'string';
   if (isFromWorker) return waitingCaller;
   return onBusy === 'postpone' ? { hasQueueJob, adjust: withoutDefaultWait } : { hasQueueJob };
-}
-
-/** A queue passes its job, and other code that calls a processor often passes nothing. */
-export function hasQueueJob({ args: [first] }: MethodCall): boolean {
-  return typeof first === 'object' && first !== null;
 }
 
 /** A job that waits would keep its worker from other jobs. */
@@ -68,13 +62,6 @@ function callProcessor(call: MethodCall, traits?: Traits): unknown {
   if (call.method.onBusy === 'throw') job?.keepOutcome();
   // The lock of a method that has returned can still be lost, but its work must not run again.
   return unit.run(() => callDirectly(call, () => job?.keepOutcome()));
-}
-
-/** Queues log nothing about a failed job, and by default don't repeat it. */
-export function failQueueJob({ method, instanceName }: MethodCall, error: unknown): never {
-  if (isRefusal(error) && method.onBusy !== 'throw' && !findQueueJob()?.returnsToQueue)
-    logger.error(`A job of ${instanceName} has failed, because it has not got its lock. ${error.fullMessage}`);
-  throw error;
 }
 
 /**
@@ -181,8 +168,4 @@ function findOrder({ manager, method }: MethodCall, job: QueueJob): QueueJobOrde
     worker.on?.('active', (fetched) => order.onFetched(fetched));
     return order;
   });
-}
-
-function isRefusal(error: unknown): error is Refusal {
-  return error instanceof LockBusyError || error instanceof LockUnavailableError;
 }

@@ -1,6 +1,7 @@
 import { HandlerUnit } from '../calls/handler-unit.js';
 import { refuseIgnoredObservable } from '../calls/ignored-observables.js';
 import type { Feature } from '../feature.js';
+import { invokerOf } from '../invocation.js';
 import { handlerOf, misuse, oncePerMethod, type LockedMethod } from '../locked-method.js';
 import { bullCaller } from './bull-call.js';
 import { processorCallerOf } from './bullmq-call.js';
@@ -32,7 +33,9 @@ export const queues: Feature = {
   findCaller(method, instance, [job]) {
     if (isBullProcessor(method)) return bullCaller;
     const isOfBullMq = instance && (method.onBusy === 'postpone' || isBullMqProcessor(method, instance));
-    return isOfBullMq ? processorCallerOf(method, instance, job) : undefined;
+    // The method can be a listener too.
+    if (!isOfBullMq || invokerOf(method)?.startsWith('emit')) return undefined;
+    return processorCallerOf(method, instance, job);
   },
 };
 

@@ -7,6 +7,7 @@ import { canPostpone, hasLimitedStarts, postpone, PostponedError, type QueueJob 
 /** Its calls wait for their keys, because most jobs have only one attempt. When Nest closes a worker, it waits for its jobs. */
 class QueueJobUnit extends HandlerUnit {
   readonly awaitedBy = 'application';
+  override readonly isQueueJob = true;
   #state: 'working' | 'stopped' | 'final' = 'working';
   /** Undefined after the end, and for a job that can't go back to its queue. */
   #job: QueueJob | undefined;

@@ -39,8 +39,8 @@ const SKIP_REASONS: Record<SkipReason, string> = {
 
 /** The part of a call of a `@WithLock` method that depends on the scheduler. */
 export class JobCall implements LockHooks {
-  /** Set if the scheduler or a startup hook makes the call, as on each instance. */
-  readonly skipOrThrow: ((error: unknown) => void) | undefined;
+  /** The scheduler or a startup hook makes the call, as on each instance. */
+  readonly isUnattended: boolean;
   private readonly method: LockedMethod;
   private readonly instance: object;
   private readonly manager: LockManager;
@@ -65,8 +65,7 @@ export class JobCall implements LockHooks {
     this.#jobs = manager instanceof LockManager ? manager.scheduledJobs : undefined;
     this.#tick = this.#jobs && scope && takeTick(scope, method);
     this.#isRequested = !this.#tick && roleOf(method).isScheduled && isRequested(call);
-    const isUnattended = this.#tick !== undefined || invokerOf(method) === 'timeout' || this.#isFromStartupHook;
-    this.skipOrThrow = isUnattended ? (error) => this.#skipOrThrow(error) : undefined;
+    this.isUnattended = this.#tick !== undefined || invokerOf(method) === 'timeout' || this.#isFromStartupHook;
     this.#runsOnEachInstance = scope?.type === 'scheduler' && !this.#tick && !scope.owner && this.#mayBeMeantToRunOnce;
     this.#warnOfMistakes();
   }
@@ -132,7 +131,7 @@ export class JobCall implements LockHooks {
   }
 
   /** Logs that the refused call of a job is skipped, or throws `error` if the caller must know about it. */
-  #skipOrThrow(error: unknown): void {
+  skipOrThrow(error: unknown): void {
     const [name, jobs, tick] = [this.#name, this.#jobs, this.#tick];
     const { onBusy } = this.method;
     if (onBusy === 'throw') throw removeAdvice(error);
@@ -185,7 +184,7 @@ export class JobCall implements LockHooks {
 
 /** Whether the running code handles a queue job or a message. */
 function runsForConsumer(): boolean {
-  const isQueueJob = currentUnits().some((unit) => unit.awaitedBy && unit.isOpen && unit instanceof HandlerUnit);
+  const isQueueJob = currentUnits().some((unit) => unit instanceof HandlerUnit && unit.isQueueJob && unit.isOpen);
   return isQueueJob || findOpenMessage() !== undefined;
 }
 

@@ -1,4 +1,4 @@
-import { afterEach, describe, expect, it } from '@jest/globals';
+import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { Get, StreamableFile } from '@nestjs/common';
 import { WithLock } from 'nestjs-fenced-lock';
 import { PassThrough } from 'node:stream';
@@ -13,6 +13,21 @@ import {
 } from '../../../integration/nest/route-application.js';
 
 afterEach(closeApplications);
+
+it('A route sends its file although a spy has hidden its decorators in an earlier test', async () => {
+  class Files {
+    @Get()
+    @WithLock('file')
+    async download(): Promise<unknown> {
+      return new StreamableFile(Buffer.from('rows'));
+    }
+  }
+  const spy = jest.spyOn(Files.prototype, 'download');
+  await expect(new Files().download()).rejects.toThrow('its instance has no lock manager');
+  spy.mockRestore();
+  const { url } = await startRoutes(Files);
+  expect(await (await fetch(url)).text()).toBe('rows');
+});
 
 describe('A route that resolves with an Observable', () => {
   it('keeps its key while it sends the file that this emits', async () => {
