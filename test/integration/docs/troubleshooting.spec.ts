@@ -104,6 +104,7 @@ describe('The page on troubleshooting', () => {
     // No server sends these. The tests of the preflight show that they are permanent.
     expect(permanent!.filter((cause) => !isPermanent(cause))).toEqual([
       'it deletes locks and completion markers when its memory is full',
+      'its user may not run INFO',
       'MOVED: this server is a member of a Cluster',
     ]);
   });

@@ -87,7 +87,7 @@ describe.each(LOSSES)('After %s, one Redis', (_, lose, report) => {
     await lose(server);
     expect(new Set(await Promise.all(Array.from({ length: 200 }, () => earlier.ask())))).toEqual(new Set(['paused']));
     await expect(earlier.store.isDone('import', 'today')).rejects.toMatchObject({
-      causes: [{ reason: expect.stringContaining('`quarantine: 0`') }],
+      causes: [{ reason: expect.stringContaining('in quarantine') }],
     });
     const later = await open(toEntry(server.url));
     expect(await later.ask()).toBe('paused');
