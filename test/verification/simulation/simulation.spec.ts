@@ -80,7 +80,8 @@ describe('Simulation of the roll call, with restarts, snapshots, and instances t
     scenarios: restarts,
     minGrantsPerRun: 4,
     checkCoverage: (runs: readonly RestartsRunResult[], scenario) => {
-      expect(runs.some(({ reclaims }) => reclaims > 0)).toBe(true);
+      // After a reboot of everything, no holder is left.
+      expect(runs.some(({ reclaims }) => reclaims > 0)).toBe(!scenario.includes('together with Redis'));
       if (scenario.includes('healthy')) expect(runs.some(({ earlyEnds }) => earlyEnds > 0)).toBe(true);
     },
   });

@@ -107,9 +107,10 @@ const LONG_LEASE: Scenario = {
 const EARLY_START: Scenario = {
   ...USUAL,
   name: 'roll call with healthy instances that start while Redis is down',
-  faults: ['join in outage', 'snapshot', 'leave'],
+  faults: ['join in outage', ...RESTARTS],
   isSmooth: true,
 };
+const START_AND_LEAVE: Scenario = { ...CHANGING, faults: ['join in outage', 'snapshot', 'leave'] };
 const CRASH_LOOP: Scenario = {
   ...USUAL,
   name: 'roll call with an instance that starts while Redis keeps crashing',
@@ -142,14 +143,18 @@ function mutation(variant: Variant, scenario: Scenario, breaks = 'two holders'):
 export const MUTATIONS: readonly Mutated<Scenario>[] = [
   mutation('reports first', SMOOTH),
   mutation('nothing is reclaimed', SMOOTH, 'was lost'),
-  mutation('reports of a snapshot count', FAILING),
+  mutation('reports of a snapshot count', {
+    ...NEWCOMER,
+    faults: ['restart', 'snapshot', 'cut', 'restart'],
+    gapsMs: [8000, 4000, 500, 80_000],
+  }),
   mutation('copies are not merged', FAILING),
   mutation('joins are silent', NEWCOMER),
-  mutation('entries last 150 s', LONG_LEASE),
+  mutation('entries last 150 s', { ...LONG_LEASE, gapsMs: [320_000, 200_000] }),
   mutation('no check-in without a quarantine', WITHOUT_PAUSE),
-  mutation('a new instance does not wait', { ...CHANGING, faults: EARLY_START.faults }),
-  mutation('reports count during the wait', { ...CHANGING, faults: EARLY_START.faults }),
-  mutation('each return ends the wait at once', { ...CHANGING, faults: EARLY_START.faults }),
+  mutation('a new instance does not wait', START_AND_LEAVE),
+  mutation('reports count during the wait', START_AND_LEAVE),
+  mutation('each return ends the wait at once', START_AND_LEAVE),
   mutation('a copy from the wait is complete', CRASH_LOOP),
   mutation('a new instance waits for a stored roster', REBOOT, 'a pause has lasted'),
   mutation('minHold is forgotten', SMOOTH, 'minHold'),
