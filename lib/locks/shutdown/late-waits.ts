@@ -23,7 +23,7 @@ export interface WaitRules {
  */
 export class LateWaits {
   /** A call stays here after its grant, until it has had its time. */
-  readonly #tasks = new Set<Task>();
+  readonly #tasks = new Map<Task, PromiseWithResolvers<void>>();
   /** On the monotonic clock. */
   readonly #releasedAt = new Map<string, number>();
   #cancelCheck: (() => void) | undefined;
@@ -36,17 +36,27 @@ export class LateWaits {
   /** Refuses these tasks, apart from those that may go on waiting. */
   timedOut(tasks: readonly Task[]): void {
     for (const task of tasks) {
-      if (task.keys && !task.lock) this.#tasks.add(task);
+      if (task.keys && !task.lock) this.#tasks.getOrInsert(task, Promise.withResolvers());
       else task.refuse?.();
     }
     this.#check();
   }
 
+  /** Resolves when each call that is here now has ended, or has had its time. Later ones don't count, so a load can't delay it. */
+  waitForPresent(): Promise<unknown> {
+    return Promise.all(this.#tasks.values().map(({ promise }) => promise));
+  }
+
   /** Must be called for each task that ends during the shutdown. */
   ended(task: Task): void {
-    this.#tasks.delete(task);
+    this.#remove(task);
     if (this.#tasks.size === 0) this.#cancelCheck?.();
     if (task.lock) for (const key of task.keys ?? []) this.#releasedAt.set(key, this.runtime.clock.monotonic());
+  }
+
+  #remove(task: Task): void {
+    this.#tasks.get(task)?.resolve();
+    this.#tasks.delete(task);
   }
 
   #check(): void {
@@ -57,13 +67,13 @@ export class LateWaits {
       ...rules.findAwaitedHolders().flatMap(({ keys }) => keys ?? []),
       ...this.#releasedAt.keys(),
     ]);
-    for (const task of [...this.#tasks]) {
+    for (const task of [...this.#tasks.keys()]) {
       const { lock, keys = [] } = task;
       const hasTime = lock
         ? lock.heldMs < rules.workingMs()
         : rules.maySpare(task) && keys.some((key) => ownKeys.has(key));
       if (hasTime) continue;
-      this.#tasks.delete(task);
+      this.#remove(task);
       if (!lock) task.refuse?.();
       else if (!lock.isReleased && rules.effectOn(task) !== 'spares') lock.interrupt();
     }

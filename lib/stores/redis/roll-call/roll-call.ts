@@ -172,6 +172,7 @@ export class RollCall {
       copy: [copy?.roster.ids, ...this.#heard.keys(), knowsAll ? '' : UNKNOWN].join(' '),
       reportsFor: copy && !hasFallback && !this.#findReasonNotToReport(copy.origin) ? copy.origin : '',
       startedInOutage: hasMetOutage && !copy && quarantineMs > 0 && !hasFallback,
+      holdsNothing: !hasFallback && (!copy || copy.roster.waitsForReturn) && this.grants.findValid().length === 0,
     };
     return { argument, at, wasListening: this.#isListening(), messages: this.#messages, gap };
   }

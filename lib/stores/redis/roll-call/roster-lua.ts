@@ -9,6 +9,8 @@ import { CLOCK, fenceLifetime } from '../node/lua.js';
  *   early end.
  * - `waitsUntil` is set if a new instance has begun the pause, because it can't know whether the server was in use. No
  *   report counts before that time, unless an instance that knew the earlier server returns.
+ * - `newcomers` has the instances that have checked in during that wait without any lock, each with that origin. They need
+ *   no report. In `reported`, they would let 0.11.0 end the wait.
  *
  * The origin is stored with a leading zero. Without that, or if the key `protocol` exists, 0.11.0 sets `hasOldRelease`
  * and ends no pause early. Only 0.11.0 reads that field, and a check-in keeps it.
@@ -40,6 +42,8 @@ export interface CheckIn {
   readonly reportsFor: string;
   /** Whether the instance has started while the server was down, and has not checked in since. */
   readonly startedInOutage: boolean;
+  /** Whether the instance is new or waits for a return, and has neither a lock nor a fallback that could give it one. */
+  readonly holdsNothing: boolean;
 }
 
 /** What a check-in returns, as JSON. */
@@ -98,13 +102,17 @@ local hasFoundPause = isPaused and isFirstOnOrigin and not knownData and not wai
 if mayBeFlushed or hasFoundPause then enter('${UNKNOWN}', pauseEndMs) end
 
 roster.reported[me.id] = (me.reportsFor == origin and not waitsForReturn) or nil
+-- A start that fails during the wait must not keep the pause for all later ones.
+local newcomers = not isFirstOnOrigin and roster.newcomers or {}
+newcomers[me.id] = waitsForReturn and me.holdsNothing and origin or nil
+roster.newcomers = isPaused and next(newcomers) and newcomers or nil
 local mayEndEarly = not (roster.wasOpen or roster.entries['${UNKNOWN}'])
 local ids, missing = {}, {}
 for id in pairs(roster.entries) do
   ids[#ids + 1] = id
-  if mayEndEarly and not roster.reported[id] then missing[#missing + 1] = id end
+  if mayEndEarly and not roster.reported[id] and newcomers[id] ~= origin then missing[#missing + 1] = id end
 end
-if mayEndEarly and #missing == 0 and nowMs >= startedMs + ${SHORTEST_PAUSE_MS} then
+if mayEndEarly and #missing == 0 and not waitsForReturn and nowMs >= startedMs + ${SHORTEST_PAUSE_MS} then
   startedMs, roster.wasOpen, mayEndEarly = 0, true, false
 end
 -- If the server restarts again now, a copy must not pass for the list of all instances.

@@ -50,6 +50,7 @@ it('The check-in on a real server behaves like the model of the simulation', asy
           copy: roster?.ids ?? '?',
           reportsFor: prng.chance(0.8) ? origin : '',
           startedInOutage: origin === '' && prng.chance(0.7),
+          holdsNothing: prng.chance(0.7),
         };
         const args = [origin, 'false', String(prng.chance(0.2)), JSON.stringify(checkIn)];
         const script = scriptAt(nowMs, run);

@@ -74,6 +74,14 @@ describe('An instance that has started while Redis was down', () => {
     expect(newcomer.log).toContainEqual(expect.stringContaining('was down when an instance started'));
   });
 
+  it('does not keep the pause for the next start if it dies during the wait', async () => {
+    const server = await startRedis();
+    const proxy = await startProxy(server);
+    await restartWithNewcomer(server, () => open(proxy.url()));
+    proxy.cut();
+    await expectEarlyEnd(await open(server.url));
+  });
+
   it('stops waiting when an instance returns that knows that Redis saves each write', async () => {
     const server = await startRedis({ appendonly: true });
     const [holder, frozen] = [await startHolder(server), await startHolder(server)];

@@ -6,6 +6,7 @@ import { DistributedLockModule, LockManager, MemoryStore, WithLock } from 'nestj
 import { once } from 'node:events';
 import type { Server as HttpServer } from 'node:http';
 import { connect, type AddressInfo } from 'node:net';
+import { runInUnit } from '../../../../lib/locks/units/unit.js';
 import { runQueueJob } from '../../../../lib/nest/queues/queue-job-unit.js';
 import { ApplicationShutdown } from '../../../../lib/nest/lifecycle/application-shutdown.js';
 import { QueuePauses } from '../../../../lib/nest/queues/queue-pauses.js';
@@ -141,6 +142,16 @@ describe('The first step of a shutdown', () => {
     await jest.advanceTimersByTimeAsync(1);
     void locks.withLock('report', lasting(500, 'work'));
     expect(await close(app)).toEqual(['stepped down', 'work', FIRST_HOOK, LAST_HOOK, STORE_CLOSED]);
+  });
+
+  it('lasts until the requests that go on waiting for their key have had it', async () => {
+    const { app, locks } = await start();
+    const request = { isOpen: true, awaitedBy: 'client' } as const;
+    const calls = ['first', 'second', 'third', 'fourth'];
+    for (const name of calls)
+      void runInUnit(request, () => locks.withLock('report', { wait: '1m' }, lasting(4000, name)));
+    await jest.advanceTimersByTimeAsync(1);
+    expect(before(FIRST_HOOK, await close(app))).toEqual(calls);
   });
 
   it('stops a consumer at once, and waits for its handler beyond the end of the lock', async () => {

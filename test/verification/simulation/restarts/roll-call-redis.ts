@@ -23,6 +23,7 @@ interface StoredRoster {
   reported: Set<string>;
   wasOpen: boolean;
   waitsUntil?: number | undefined;
+  newcomers?: Map<string, string> | undefined;
 }
 
 /** The keys beside the locks. */
@@ -165,9 +166,15 @@ export class RollCallRedis extends ModelNode {
     const countsReports = !waitsForReturn || variant === 'reports count during the wait';
     if ((me.reportsFor === origin && countsReports) || variant === 'reports first') reported.add(me.id);
     else reported.delete(me.id);
+    const newcomers = (!isFirstOnOrigin && roster.newcomers) || new Map<string, string>();
+    if (waitsForReturn && me.holdsNothing) newcomers.set(me.id, origin);
+    else newcomers.delete(me.id);
+    roster.newcomers = isPaused ? newcomers : undefined;
     let mayEndEarly = !roster.wasOpen && !entries.has(UNKNOWN);
-    const missing = [...entries.keys()].filter((id) => mayEndEarly && !reported.has(id));
-    if (mayEndEarly && missing.length === 0 && now >= startedMs + SHORTEST_PAUSE_MS) {
+    const missing = [...entries.keys()].filter(
+      (id) => mayEndEarly && !reported.has(id) && newcomers.get(id) !== origin,
+    );
+    if (mayEndEarly && missing.length === 0 && countsReports && now >= startedMs + SHORTEST_PAUSE_MS) {
       [data.marker, roster.wasOpen, mayEndEarly] = [0, true, false];
       this.earlyEnds++;
     }
