@@ -1,5 +1,5 @@
 import { MAX_LOG_ENTRIES } from '../../stores/support/shared-logs.js';
-import type { JobRecord } from '../record/job-record.js';
+import { pausedSpansOf, type JobRecord } from '../record/job-record.js';
 import { Scopes } from '../record/outcome-scopes.js';
 import type { NotDoneSpan } from '../record/outcomes.js';
 import { findNotDoneSpans, findOutcomes } from '../record/past-runs.js';
@@ -64,8 +64,10 @@ export function findMissedTimes(record: JobRecord, events: JobEvents): MissedTim
     return [{ result: outcome, scheduledAt: new Date(first), ...(next < Infinity && { until: new Date(until) }) }];
   });
   const gaps = record.outcomes?.keptFrom ? [] : findGaps(events);
+  // The times of a pause get their outcome only at its end, and a run by hand can come before that.
+  const explained = [...known, ...pausedSpansOf(record)];
   const older = gaps
-    .filter((gap) => gap.first > shownFrom && !known.some((span) => overlaps(span, gap)))
+    .filter((gap) => gap.first > shownFrom && !explained.some((span) => overlaps(span, gap)))
     .map(({ result, first, last }) => ({ result, scheduledAt: new Date(first), until: new Date(last + 1) }));
   return [...older, ...missed].sort((one, other) => Number(other.scheduledAt) - Number(one.scheduledAt));
 }

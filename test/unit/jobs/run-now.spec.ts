@@ -55,6 +55,18 @@ describe('runJob', () => {
     expect(starts).toEqual([LAST_MONTH, DUE]);
   });
 
+  it('lists no missed times for the pause in which it runs', async () => {
+    const { app } = await world.start(jobClass(NAME, [Cron('*/5 * * * * *', UTC), WithLock('billing')], () => {}));
+    const locks = app.get(LockManager);
+    await passUntil(DUE, 1000);
+    await locks.pauseJob(NAME);
+    await pass(15_000);
+    await locks.runJob(NAME, { evenIfPaused: true });
+    await pass(1000);
+    expect((await locks.jobs())[0]).toMatchObject({ missed: [], runs: [{ result: 'done', byHand: true }, {}, {}] });
+    expect((await command()).said).not.toContain('missed');
+  });
+
   it('does not let a run with one key close the failure of another', async () => {
     const thirdTime = Number(DUE) + 120_000;
     const startIn = (region: string) => {
