@@ -72,9 +72,9 @@ describe('The history of a failed run', () => {
     expect([...(await world.memory.readLogs()).values()].join()).not.toContain('Secret');
   });
 
-  it('keeps the cause beside a long message', async () => {
+  it('loses the cause before a part of a long message', async () => {
     const [run] = (await failWith(new Error('"'.repeat(1000), { cause: { code: 'ECONNREFUSED' } }))).runs;
-    expect(run!.errorCause).toBe('Object ECONNREFUSED');
+    expect([run!.errorCause, run!.errorMessage]).toEqual([undefined, expect.stringMatching(/^"{50,}…$/)]);
   });
 
   it('is shown by the command line and the dashboard, but not by the health check', async () => {
