@@ -1,4 +1,5 @@
 import { findTickScope } from '../../jobs/job.js';
+import { enterUnit, type Unit } from '../../locks/units/unit.js';
 import type { Caller } from '../calls/method-call.js';
 import type { Feature } from '../feature.js';
 import type { LockedMethod } from '../locked-method.js';
@@ -9,8 +10,15 @@ import { checkJob } from './job-checks.js';
 import { roleOf } from './method-role.js';
 import { observeRequests } from './requested-call.js';
 
+const SCHEDULED_METHOD: Unit = { isOpen: false, endsByItself: true };
+
 const scheduleCaller: Caller = {
   hooksFor: (call) => (dependsOnScheduler(call.method) ? new JobCall(call) : undefined),
+  // Node reports an unhandled rejection in the context that has rejected the promise. If it is this promise, no loop has
+  // died of the error, and the schedule goes on. Code that awaits the call rejects a promise of its own.
+  beforeRejection({ method }) {
+    if (roleOf(method).isScheduled) enterUnit(SCHEDULED_METHOD);
+  },
 };
 
 /** Methods with `@Cron`, `@Interval` or `@Timeout`, and those that they call. The start calls `startJobs` by name. */

@@ -2,7 +2,8 @@ import 'reflect-metadata';
 import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Transport } from '@nestjs/microservices';
-import { DistributedLockModule, fencedTransaction, LockManager, MemoryStore } from 'nestjs-fenced-lock';
+import { Cron, ScheduleModule } from '@nestjs/schedule';
+import { DistributedLockModule, fencedTransaction, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
 import { mockFences } from 'nestjs-fenced-lock/testing';
 import { once } from 'node:events';
 import { createServer, type RequestListener } from 'node:http';
@@ -98,6 +99,29 @@ const serve = async (module = moduleWith()) => {
   return app;
 };
 
+/** A startup hook calls a scheduled method that loses its lock after the start. */
+async function startScheduled(begin: (cleanUp: () => Promise<void>) => unknown): Promise<void> {
+  const { promise: started, resolve } = Promise.withResolvers<void>();
+  @Module({ imports: [ScheduleModule.forRoot(), DistributedLockModule.forRoot({ store })] })
+  class AppModule {
+    constructor(private readonly locks: LockManager) {}
+
+    onApplicationBootstrap(): void {
+      begin(() => this.cleanUp());
+    }
+
+    @Cron('0 0 29 2 *')
+    @WithLock('cleanup')
+    async cleanUp(): Promise<void> {
+      await started;
+      await this.locks.forceRelease('cleanup');
+      void setTimeout(200).then(exitIfAlive);
+    }
+  }
+  await NestFactory.createApplicationContext(AppModule, { logger });
+  resolve();
+}
+
 const KINDS: Record<string, () => Promise<unknown>> = {
   server: async () => void fail((await serve()).get(LockManager)),
   async 'server of its own'() {
@@ -118,6 +142,11 @@ const KINDS: Record<string, () => Promise<unknown>> = {
       moduleWith((locks) => void setTimeout(100).then(() => fail(locks))),
       { logger },
     ),
+  'hook that drops a scheduled call': () => startScheduled((cleanUp) => void cleanUp()),
+  'loop of scheduled calls': () =>
+    startScheduled(async (cleanUp) => {
+      for (;;) await cleanUp();
+    }),
   async script() {
     const app = await NestFactory.createApplicationContext(moduleWith(), { logger });
     await fail(app.enableShutdownHooks().get(LockManager));

@@ -21,6 +21,7 @@ describe('An error that nobody handles', () => {
     ['server', 'nested write after a rollback', 'LockOptionsError'],
     ['server of its own', 'refusal', 'LockBusyError'],
     ['microservice', 'refusal', 'LockBusyError'],
+    ['hook that drops a scheduled call', 'lost lock', 'LockLostError'],
   ])('is logged in a %s: %s', async (kind, failure, name) => {
     expect(await run([kind, failure])).toMatchObject({ code: 0, lines: [`logged ${name}`, 'alive'] });
   });
@@ -28,6 +29,7 @@ describe('An error that nobody handles', () => {
   it.each([
     ['script', 'refusal', 'LockBusyError'],
     ['worker', 'refusal', 'LockBusyError'],
+    ['loop of scheduled calls', 'lost lock', 'LockLostError'],
     ['startup hook', 'refusal', 'LockBusyError'],
     ['startup hook of a second server', 'refusal', 'LockBusyError'],
     ['step before listen()', 'refusal', 'LockBusyError'],
