@@ -29,6 +29,7 @@ export const PHRASES = {
   instanceWithJob: 'An instance that has the job',
   startsWhenFree: 'starts it when its key is free',
   catchUpStarts: 'starts them again',
+  handover: 'starts it again as soon as',
   catchUpPending: 'has yet to start',
 
   // Locks and stores

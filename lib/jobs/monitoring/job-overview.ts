@@ -1,5 +1,5 @@
 import type { JobInspector } from './job-inspector.js';
-import type { JobLabel } from '../job-identity.js';
+import { hasFullName, type JobLabel } from '../job-identity.js';
 import { type JobRecord } from '../record/job-record.js';
 import { isSuperseded } from '../record/renamed-loops.js';
 import { toAttention, type Attention, type WatchedJob } from '../reporting/job-attention.js';
@@ -108,6 +108,14 @@ export class JobOverview {
     const attention = toAttention(state.record, status, hasJob, state.now);
     return { id, ...state, status, attention: { ...attention, keptErrors: this.jobs.history.keptErrors.of(id) } };
   }
+}
+
+/** Code builds the name of an added job itself, but the list shortens a long one, and that of a single one. */
+export function findByName(jobs: readonly ListedJob[], name: string): ListedJob | undefined {
+  const listed = jobs.find(({ status }) => status.name === name);
+  if (listed) return listed;
+  const matching = jobs.filter(({ record }) => hasFullName(record.label, name));
+  return matching.length === 1 ? matching[0] : undefined;
 }
 
 function toNamedJobs(states: ReadonlyMap<string, JobState>): NamedJob[] {

@@ -1,15 +1,18 @@
 import { toVariant } from '../job-identity.js';
 import type { MonitorContext } from './job-monitor.js';
+import { findByName } from './job-overview.js';
 import type { OwnJob } from '../own-jobs.js';
 import { planJob } from '../planning/job-planner.js';
 import { isSameSchedule, recordIdOf, type JobRecord } from '../record/job-record.js';
 import { merge } from '../record/record-merge.js';
 import type { Loops } from '../running/loops.js';
+import { latestTime } from '../schedule/scheduled-times.js';
 
 type JobParts = MonitorContext & { readonly loops: Loops };
 
 /**
- * Records that the job has not run for `downtimeMs`, and makes all attempts that follow from that, without pauses. Tests of
+ * Records that the job has not run for `downtimeMs`, and makes all attempts that follow from that, without pauses. The
+ * downtime ends just after the latest scheduled time, so that the result doesn't depend on the time of day. Tests of
  * applications use this. Returns false if the scheduler does not run the job.
  * @param caller the cron job that calls the method, if the job is a loop
  */
@@ -19,10 +22,21 @@ export async function simulateDowntime(
   caller: string | undefined,
   downtimeMs: number,
 ): Promise<boolean> {
-  const { records, inspector } = jobs;
+  const { history, records, ownJobs } = jobs;
   const own = await findOwnJob(jobs, name, caller);
   if (!own?.switch?.isOn) return false;
-  records.change(own.job, (record, now) => withDowntime(record, own, now - downtimeMs, now));
+  const endedAt = latestTime(own.schedule.timeAfter!, history.now);
+  await ownJobs.withLongerWindow(own.job, history.now - endedAt, async () => {
+    // The record must have the longer window before it gets the missed times.
+    await jobs.inspector.inspect([records.of(own.job)]);
+    records.change(own.job, (record, now) => withDowntime(record, own, endedAt - downtimeMs, now));
+    await makeAttempts(jobs, own);
+  });
+  return true;
+}
+
+async function makeAttempts(jobs: JobParts, own: OwnJob): Promise<void> {
+  const { records, inspector } = jobs;
   for (let previous: string | undefined; ;) {
     const job = records.find(recordIdOf(own.job))!;
     await inspector.inspect([job]);
@@ -30,7 +44,7 @@ export async function simulateDowntime(
     const { start } = planJob(record, { ...own, doneBefore: 0 }, job.readAt);
     const attempt = start && `${start.time} ${JSON.stringify(start.repeat)}`;
     // The same attempt again means that it can't start, for example because the test holds the key.
-    if (!start || attempt === previous) return true;
+    if (!start || attempt === previous) return;
     previous = attempt;
     await jobs.fire(own, start);
     await jobs.loops.settled();
@@ -40,7 +54,7 @@ export async function simulateDowntime(
 /** @param name as `jobs()` shows it, or as it will after the first run of a loop */
 async function findOwnJob(jobs: JobParts, name: string, caller: string | undefined): Promise<OwnJob | undefined> {
   const { records, overview, ownJobs } = jobs;
-  const listed = (await overview.readAll()).find(({ status }) => status.name === name);
+  const listed = findByName(await overview.readAll(), name);
   if (listed && caller === undefined) return ownJobs.find(listed.id);
   const variant = caller === undefined ? undefined : toVariant(caller);
   const loop = ownJobs.findLoop(name, variant);

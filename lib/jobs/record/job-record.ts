@@ -75,6 +75,7 @@ export const MOST_REQUESTS = 10;
 /** A run that an operator has asked for, apart from the attempts in `times`. It starts at most once. */
 export interface RequestedRun {
   readonly time: number;
+  /** Orders the requests. Once its run has returned or thrown, this is the end of that run. */
   readonly requestedAt: number;
   readonly state: (typeof REQUEST_STATES)[number];
   /** When it has failed or was lost, or else when it has started, or else when it was requested. */

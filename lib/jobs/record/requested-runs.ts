@@ -2,6 +2,7 @@ import { isInPause, isPaused, MOST_REQUESTS, nextStamp, type JobRecord, type Req
 import type { Execution } from './job-transitions.js';
 import { outcomeOf } from './past-runs.js';
 import { merge } from './record-merge.js';
+import type { EndState } from './time-entry.js';
 
 export type RequestTerms = Pick<RequestedRun, 'ifIncomplete' | 'evenIfPaused'>;
 
@@ -30,6 +31,17 @@ export function requestEnded(
   // A range retry that was requested during this run must see its failure as new.
   const at = state === 'failed' || state === 'lost' ? Math.max(request.at, now) : request.at;
   return withRequest(record, { ...request, state, at, key: undefined, holder: undefined }, now);
+}
+
+/**
+ * The run for this request has ended. It also answers each request for its time that was made until now, as by a double
+ * click that has reached an instance before that could see the start. The latest request for a time replaces the others,
+ * so this one counts as made now. An interrupted run answers nothing, because an operator can have retried it already.
+ */
+export function requestRunEnded(record: JobRecord, request: RequestedRun, state: EndState, now: number): JobRecord {
+  if (state === 'lost') return requestEnded(record, request, state, now);
+  const requestedAt = Math.max(now, (findRequest(record, request.time) ?? request).requestedAt);
+  return requestEnded(record, { ...request, requestedAt }, state, now);
 }
 
 export function findRequest({ requests }: JobRecord, time: number): RequestedRun | undefined {

@@ -146,3 +146,8 @@ export function isLostExecution(entry: TimeEntry, goneTokens: ReadonlySet<number
 export function isOfDowntime(entry: TimeEntry): boolean {
   return entry.type === 'unstarted' && entry.cause === 'absent';
 }
+
+/** Whether the run has begun, and none of its executions has used an attempt, as after a deploy. */
+export function isOnlyHandedOver(entry: TimeEntry): boolean {
+  return entry.executions > 0 && handoversOf(entry) === entry.executions;
+}

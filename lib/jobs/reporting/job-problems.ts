@@ -4,6 +4,7 @@ import { contains, type Span } from '../record/span.js';
 import type { NotDoneSpan } from '../record/outcomes.js';
 import { findRequest } from '../record/requested-runs.js';
 import { findDelayedSpans } from '../record/range-retries.js';
+import { isOnlyHandedOver } from '../record/time-entry.js';
 import type { WatchedJob } from './job-attention.js';
 import { isUnattended } from './job-status.js';
 import { findUnnamedSpans, type CheckedJob } from './unnamed-times.js';
@@ -76,14 +77,21 @@ function findEarlierRuns({ earlier, record }: Finding): EarlierRun[] {
     .map((run) => ({ kind: 'earlier run', identity: Number(run.scheduledAt), run }));
 }
 
-function findRecentRun({ job, recent }: Finding): OpenRun[] {
+function findRecentRun({ job, recent, record }: Finding): OpenRun[] {
   const run = recent ?? job.givenUp?.find((each) => !isWithoutRun(each));
   if (!run) return [];
   const identity = Number(run.scheduledAt);
   if (run.requested && run.retry) return [{ kind: 'waiting request', identity, run }];
   if (run.retry === 'requested' || run.retry === 'delayed') return [];
-  if (hasOtherReport({ ...job, incomplete: run }, run)) return [];
+  if (hasOtherReport({ ...job, incomplete: run }, run) || continuesAfterShutdown(job, run, record)) return [];
   return [{ kind: recent ? 'incomplete run' : 'reminder', identity, run }];
+}
+
+/** The instance that has shut down has logged that, and this one is going to start the run. */
+function continuesAfterShutdown(job: WatchedJob, run: IncompleteRun, record: JobRecord): boolean {
+  const entry = findTime(record, Number(run.scheduledAt));
+  const isUnderWay = run.retry === 'catchUp' && job.hasJob && !run.blockedBy && !job.interruptions;
+  return isUnderWay && run.result === 'lost' && entry !== undefined && isOnlyHandedOver(entry);
 }
 
 function findOverdue({ job, recent }: Finding): Overdue[] {

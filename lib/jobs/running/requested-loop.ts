@@ -14,7 +14,7 @@ import type { EndState } from '../record/time-entry.js';
 import type { RecordedRun } from '../storage/job-events.js';
 import { toEvent } from '../storage/job-history.js';
 import { LoopCalls, type LoopCall } from './loop-calls.js';
-import { endRequest } from './request-steps.js';
+import { endRequest, endRequestedRun } from './request-steps.js';
 import {
   markIdOf,
   type Ending,
@@ -100,7 +100,7 @@ export class RequestedLoop {
     const state = await this.#fire();
     if (state === 'done') records.change(job, (current, now) => succeeded(current, schedule, now - request.at, now));
     // The key is free only afterwards, because a request that runs without its lock counts as lost.
-    await history.awaitWrite(endRequest(this.jobs, this.own, request, state));
+    await history.awaitWrite(endRequestedRun(this.jobs, this.own, request, state));
   }
 
   async #fire(): Promise<EndState> {

@@ -37,7 +37,7 @@ export function findRetryTime(
 }
 
 /** Returns until when `catchUp` repeats a run that has begun. A living holder can free its key before that. */
-function lastRepeatOf({ catchUpMs = 0, catchUpRules }: Job, { time = 0, nextTime }: Tick): number {
+export function lastRepeatOf({ catchUpMs = 0, catchUpRules }: Job, { time = 0, nextTime }: Tick): number {
   if (catchUpRules) return catchUpRules.isForAllTimes ? Infinity : nextTime;
   return Math.min(nextTime, time + catchUpMs);
 }

@@ -13,8 +13,9 @@ export function describeBrokenRetryRule(name: string, error: unknown): string {
   return `The function \`retryErrors\` of ${name} has failed, so the run is not repeated. Correct it, so that it returns true or false for each error. Its own error: ${summaryOf(error)}`;
 }
 
-export function describeHandover(name: string, time: number): string {
-  return `The shutdown has interrupted the run of ${name} for ${formatTime(new Date(time))}. Within the limits of \`catchUp\`, another instance starts it again.`;
+export function describeHandover(name: string, time: number, until: number): string {
+  const limit = until === Infinity ? '' : `, unless that is after ${formatTime(new Date(until))}`;
+  return `The shutdown has interrupted the run of ${name} for ${formatTime(new Date(time))}. \`catchUp\` starts it again as soon as an instance with this job is running and its key is free${limit}.`;
 }
 
 export function describeOverlap(name: string, situation: string): string {

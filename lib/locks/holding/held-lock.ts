@@ -77,6 +77,7 @@ export class HeldLock extends Lock implements LivingLock {
   #usage: Usage = 'unused';
   #innerHolders: InnerHolders | undefined = undefined;
   #innerWork: InnerWork | undefined = undefined;
+  #isHandedOver = false;
 
   constructor(grant: Grant, settings: LockSettings, context: HeldLockContext, at: Timestamp) {
     super();
@@ -293,6 +294,15 @@ export class HeldLock extends Lock implements LivingLock {
   /** Returns a function that removes `listener`. Unlike with `signal`, a shutdown does not assume that the work knows. */
   watchLoss(listener: () => void): () => void {
     return this.#life.watchLoss(listener);
+  }
+
+  /** Another instance repeats the work if the shutdown ends this lock, and the holder logs that in place of the loss. */
+  handOver(): void {
+    this.#isHandedOver = true;
+  }
+
+  get isHandedOver(): boolean {
+    return this.#isHandedOver;
   }
 
   /** After a shutdown has ended the lock, its key is still renewed until the release, or until this call. */

@@ -61,6 +61,10 @@ export function resolveCommand(job: Pick<ReportedJob, 'name'>, time: number, fla
   return toCommands(job.name, spanAt(time), flags).resolve;
 }
 
+export function retryCommand(job: Pick<ReportedJob, 'name'>, time: number, flags: string): string {
+  return toCommands(job.name, spanAt(time), flags).retry;
+}
+
 /** Like all advice, the result begins with a space, or is empty. */
 export function linkTo(section: string): string {
   return ` See nestjs-fenced-lock/docs/runbook.md#${section}`;

@@ -1,7 +1,8 @@
 import { formatTime } from '../../../common/errors.js';
-import { commandFor } from './advice.js';
+import type { Span } from '../../record/span.js';
+import { commandFor, retryCommand } from './advice.js';
 
-/* The warnings about instances that run one job with different schedules or time zones. */
+/* The warnings about instances that run one job with different schedules or time zones, or of which some disable it. */
 
 export function describeZones(name: string, text: string, zone: string, otherZone: string): string {
   return (
@@ -45,5 +46,19 @@ export function describeCloseRuns(name: string, run: OtherRun, ownTime: number, 
     `${describeOtherRun(name, run)}, and starts here at ${formatTime(new Date(ownTime))}. ` +
     'If both times stand for the same period, its work is done twice. ' +
     `To prevent that, check that \`${command}\` shows the first run as done. Then run \`${command} --pause\` before the second time, and \`--resume\` after it. A later pause would drop other runs.`
+  );
+}
+
+/** The retry of a range leaves out the times that were not due, so each of them needs its own. */
+export function describeLeftOutTimes(name: string, { first, last }: Span, flags: string): string {
+  const [from, to] = [formatTime(new Date(first)), formatTime(new Date(last))];
+  const command = retryCommand({ name }, last, flags);
+  const runs =
+    first === last
+      ? `its run for ${to} was left out, and \`catchUp\` does not start it. If you need it, run ${command}.`
+      : `its runs from ${from} to ${to} were left out, and \`catchUp\` does not start them. If you need the last one, run ${command}, and likewise for the others.`;
+  return (
+    `${name} was disabled or stopped for a short time, so ${runs} ` +
+    '`disabled` switches a job off for all instances. If only some should not run it, give those `cronJobs: false` in ScheduleModule.forRoot() instead.'
   );
 }

@@ -151,8 +151,8 @@ describe('`catchUp`', () => {
     expect(starts).toEqual([DUE, DUE]);
     await pass(120_000);
     expect([starts.length, ends, (await other.health()).status]).toEqual([2, 1, 'up']);
-    expect(linesWith(PHRASES.completedLater)).toHaveLength(1);
-    expect(linesWith('another instance starts it again')).toHaveLength(Number(end === 'stop'));
+    expect(linesWith(PHRASES.completedLater)).toHaveLength(Number(end === 'crash'));
+    expect(linesWith(PHRASES.handover)).toHaveLength(Number(end === 'stop'));
   });
 
   it('starts only the latest of the missed runs, through the other decorators', async () => {

@@ -12,6 +12,7 @@ import {
   sleep,
   UTC,
 } from '../../../support/locks/job-application.js';
+import { PHRASES } from '../../../support/phrases.js';
 import { KEY, NAME, setUpBilling } from '../billing-job.js';
 import { MINUTE } from '../record-fixtures.js';
 
@@ -54,7 +55,7 @@ describe('The end of a run', () => {
   });
 
   describe('in a shutdown, with `catchUp`,', () => {
-    const PROMISE = 'another instance starts it again';
+    const PROMISE = PHRASES.handover;
     const workAndFail = () => sleep(300).then(fail);
 
     it('announces that another instance repeats a scheduled run', async () => {

@@ -27,7 +27,7 @@ const BEFORE_NAMED_TIMES = [
 const NAMED_TIMES = new RegExp(`(?:${BEFORE_NAMED_TIMES.join('|')}) ?${TIME}(?: to ${TIME}|( until the change))?`, 'g');
 const RANGES = new RegExp(`(?:from|the runs after) ${TIME} (?:to|up to|and before) ${TIME}`, 'g');
 const PROMISE =
-  /An instance that has the job (starts|repeats) it|`catchUp` starts them again|another instance starts it again/;
+  /An instance that has the job (starts|repeats) it|`catchUp` starts them again|starts it again as soon as/;
 
 export function readWarning({ at, text, life }: Warning): Report[] {
   if (text.startsWith('Skipped')) return [{ at, first: at - MINUTE, last: at, source: 'overlap', isPromised: false }];

@@ -211,7 +211,7 @@ export function incompleteRuns(): void {
       const second = await start(cronJob(MONTHLY, { catchUp: '1d' }));
       await passUntil(1000);
       await first.stop();
-      readLog('another instance starts it again');
+      readLog(PHRASES.handover);
       await expectEnd(second);
       expect(work.done).toEqual(['0']);
     });
