@@ -123,11 +123,10 @@ function isResolveOnly({ incomplete, record }: ReportedJob): boolean {
   return Boolean(resolveOnly || isCompleted || (range && !range.count));
 }
 
-/** The first command that the report advises in each situation. In the others, waiting or a look at the data helps. */
+/** The first command that the report advises in each situation. In the others, waiting, an instance or a look at the data helps. */
 const ADVISED_ACTIONS: Partial<Record<RunSituation, JobRow['advisedAction']>> = {
   'behind a hanging attempt': 'resolve',
   blocked: 'resolve',
-  unattended: 'forget',
   'failed repetition': 'resolve',
   'resolve only': 'resolve',
   'replaced schedule': 'retry',
@@ -135,12 +134,11 @@ const ADVISED_ACTIONS: Partial<Record<RunSituation, JobRow['advisedAction']>> = 
 };
 
 function findAdvisedAction(job: ReportedJob): JobRow['advisedAction'] {
-  const { overdue, incomplete, paused, runs, hasJob } = job;
+  const { incomplete, paused, runs } = job;
   // No action on the job ends a run, and a retry would wait for it.
   if (paused || runs[0]?.result === 'running') return undefined;
-  if (!incomplete) return overdue && !hasJob ? 'forget' : undefined;
-  // An instance may be about to repeat the run, which `forget` would drop.
-  if (incomplete.retry && !isUnattended(job)) return undefined;
+  // An instance may be about to repeat the run.
+  if (!incomplete || incomplete.retry) return undefined;
   const action = ADVISED_ACTIONS[situationOfRun(job)];
   // An instance counts the range at its next check, and a retry is possible from then on.
   return action === 'retry' && incomplete.range && !incomplete.range.count ? undefined : action;

@@ -1,5 +1,5 @@
 import { useEffect, useLayoutEffect, useMemo, useReducer, useRef, useState } from 'preact/hooks';
-import { PAGE_FIELDS_QUERY, type LockRow } from '../protocol.js';
+import { PAGE_FIELDS_QUERY, type LockRow, type PastHold } from '../protocol.js';
 import { useAnnouncer, type Announcer } from './announcements.js';
 import { ContentionCard } from './contention-card.js';
 import { applyUpdate, findLosses, INITIAL_STATE } from './dashboard-state.js';
@@ -28,8 +28,9 @@ export function App({ path }: { readonly path: string }) {
   const isOutdated = connection !== undefined && connection !== 'live';
   // Without a connection, the clock of the page stops at the time of its data.
   const now = isOutdated ? state.readAt : browserTime + state.clockOffsetMs;
-  // After a read error, no renewal has been seen, although there may be some.
-  const seenAt = state.readError === undefined ? state.readAt : now;
+  const seenAt = state.readAt;
+  const hasOutdatedLocks = isOutdated || state.readError !== undefined;
+  const locksTime = hasOutdatedLocks ? seenAt : now;
   const keys = useMemo(() => toHeldKeys(state.locks.values()), [state.locks]);
   const losses = useMemo(() => findLosses(state), [state.pastHolds, state.statistics]);
   useLossAnnouncements(losses, state.readAt > 0, announcer);
@@ -69,12 +70,12 @@ export function App({ path }: { readonly path: string }) {
   }
 
   return (
-    <PageContext value={{ state, now, seenAt, isOutdated }}>
+    <PageContext value={{ state, now, seenAt, isOutdated, hasOutdatedLocks, locksTime }}>
       <PageHeader state={state} connection={connection} seenAt={seenAt} />
       <main class={isOutdated ? 'outdated' : undefined}>
-        <Tiles keys={keys} lossCount={losses.length} />
+        <Tiles keys={keys} losses={losses} />
         <JobsCard onRequest={state.server?.release ? setJobChange : undefined} />
-        <div class="columns">
+        <div class={`columns ${hasOutdatedLocks ? 'outdated' : ''}`}>
           <LocksCard
             keys={keys}
             activeKey={activeKey}
@@ -174,8 +175,13 @@ function useLossAnnouncements(
   useEffect(() => {
     if (!isLoaded) return;
     if (latest && announcedAt.current !== undefined && latest.to > announcedAt.current) {
-      announce(`${formatProcess(latest)} has lost the lock ${latest.key}: ${formatLossReason(latest)}.`);
+      announce(describeLoss(latest));
     }
     announcedAt.current = latest?.to ?? 0;
   }, [latest, isLoaded]);
+}
+
+function describeLoss(hold: PastHold): string {
+  if (hold.end === 'unknown') return `The lock ${hold.key} of ${formatProcess(hold)} ${formatLossReason(hold)}.`;
+  return `${formatProcess(hold)} has lost the lock ${hold.key}: ${formatLossReason(hold)}.`;
 }

@@ -98,14 +98,17 @@ function addLatencies(known: DashboardState['latencies'], { nodes }: StoreHealth
   );
 }
 
-/** Returns the locks that expired or were lost, latest first: those that this page saw, and those that the server process lost. */
+/**
+ * Returns the locks that expired, were lost or may have been, latest first: those that this page saw, and those that the
+ * server process lost. A release on this dashboard is no loss, also if the server process was the holder.
+ */
 export function findLosses({ pastHolds, statistics, server }: DashboardState): readonly PastHold[] {
-  const losses = [...pastHolds.values()].filter(({ end }) => end === 'expired' || end === 'lost');
+  const losses = [...pastHolds.values()].filter(({ end }) => end === 'expired' || end === 'lost' || end === 'unknown');
   const known = new Set(losses.map(holdId));
   for (const { at, key, token, heldMs, reason } of statistics?.losses ?? []) {
     const { pod, pid } = server!;
     const hold: PastHold = { key, token, pod, pid, from: at - heldMs, to: at, end: 'lost', reason };
-    if (!known.has(holdId(hold))) losses.push(hold);
+    if (!known.has(holdId(hold)) && pastHolds.get(holdId(hold))?.end !== 'forced') losses.push(hold);
   }
   return losses.sort((one, other) => other.to - one.to);
 }

@@ -52,6 +52,7 @@ const ENDS: Readonly<Record<HoldEnd, string>> = {
   expired: 'expired: not renewed in time',
   lost: 'lost',
   forced: 'released by force',
+  unknown: 'end unknown: it may have been lost in an outage of the store',
 };
 const LOSS_REASONS: Readonly<Record<NonNullable<PastHold['reason']>, string>> = {
   expired: 'not renewed in time',
@@ -70,5 +71,12 @@ export function formatEnd({ end, reason }: Pick<PastHold, 'end' | 'reason'>): st
 /** Says why a lock was lost, for a text that already calls it lost. */
 export function formatLossReason({ end, reason }: Pick<PastHold, 'end' | 'reason'>): string {
   if (end === 'expired') return LOSS_REASONS.expired;
+  if (end === 'unknown') return 'may have been lost in an outage of the store';
   return reason ? LOSS_REASONS[reason] : 'the reason is unknown';
+}
+
+/** Returns how long a key was held. Undefined if the start is not known. */
+export function formatHeldTime({ from, to, end }: PastHold): string | undefined {
+  if (from === undefined) return undefined;
+  return `${end === 'unknown' ? 'at least ' : ''}${formatSpacedDuration(to - from)}`;
 }

@@ -2,7 +2,7 @@ import type { RefObject } from 'preact';
 import { formatSpacedDuration } from '../../common/format-duration.js';
 import { holdId, type LockRow, type PastHold } from '../protocol.js';
 import { ActionButton } from './action-button.js';
-import { formatCount, formatDateTime, formatEnd, formatProcess, formatTime } from './format.js';
+import { formatCount, formatDateTime, formatEnd, formatHeldTime, formatProcess, formatTime } from './format.js';
 import type { HeldKey } from './held-key.js';
 import { describeCondition, describeKind } from './lock-columns.js';
 import { usePage } from './page-context.js';
@@ -25,7 +25,7 @@ export interface LockDetailsProps {
 
 /** Everything that is known about one key: its holders, and the earlier ones. */
 export function LockDetails({ keyName, held, pastHolds, panel, onClose, onRelease }: LockDetailsProps) {
-  const { now, seenAt, isOutdated } = usePage();
+  const { locksTime: now, seenAt, hasOutdatedLocks: isOutdated } = usePage();
   const isSemaphore = held?.slots !== undefined;
   return (
     <section
@@ -116,7 +116,7 @@ function factsOf(lock: LockRow, now: number, seenAt: number): readonly Fact[] {
 function PastHoldItem({ hold }: { readonly hold: PastHold }) {
   const { from, to, end } = hold;
   const time = from === undefined ? '' : `${formatTime(from)} to `;
-  const duration = from === undefined ? '' : ` (${formatSpacedDuration(to - from)})`;
+  const duration = from === undefined ? '' : ` (${formatHeldTime(hold)})`;
   return (
     <li class={end === 'expired' || end === 'lost' ? 'bad' : undefined}>
       <span class="number">

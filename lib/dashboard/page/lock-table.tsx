@@ -28,7 +28,7 @@ export interface LockTableProps {
 
 /** The table of locks. It can have thousands of rows, and renders only the visible ones. */
 export function LockTable(props: LockTableProps) {
-  const { now, seenAt } = usePage();
+  const { locksTime: now, seenAt } = usePage();
   const { keys, sortedBy, isDescending, onSort, activeKey, activeRow, onActivate, onOpen } = props;
   const viewport = useRef<HTMLDivElement>(null);
   const { top, height } = useVisiblePart(viewport);

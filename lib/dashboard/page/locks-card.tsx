@@ -15,7 +15,7 @@ export interface LocksCardProps extends Omit<LockTableProps, 'keys' | 'sortedBy'
 
 /** The table of locks, with a search and a filter. */
 export function LocksCard({ keys, say, ...table }: LocksCardProps) {
-  const { state, seenAt, isOutdated } = usePage();
+  const { state, seenAt, hasOutdatedLocks: isOutdated } = usePage();
   const [selection, setSelection] = useState<LockSelection>({
     query: '',
     filter: 'all',

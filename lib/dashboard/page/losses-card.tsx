@@ -1,7 +1,6 @@
-import { formatSpacedDuration } from '../../common/format-duration.js';
 import { semaphoreOf } from '../../common/lock-key.js';
 import { holdId, type PastHold } from '../protocol.js';
-import { formatLossReason, formatProcess, formatTime } from './format.js';
+import { formatHeldTime, formatLossReason, formatProcess, formatTime } from './format.js';
 import './losses-card.css';
 
 const MAX_LOSSES = 20;
@@ -12,7 +11,7 @@ export interface LossesCardProps {
   readonly onOpen: (key: string) => void;
 }
 
-/** Locks that ended before they were released. */
+/** Locks that ended before they were released, or may have. */
 export function LossesCard({ losses, onOpen }: LossesCardProps) {
   return (
     <section class="card" aria-labelledby="losses-title">
@@ -28,7 +27,7 @@ export function LossesCard({ losses, onOpen }: LossesCardProps) {
               </button>
               <span>
                 {formatTime(to)} {formatProcess(hold)}: {formatLossReason(hold)}
-                {from !== undefined && `, held for ${formatSpacedDuration(to - from)}`}
+                {from !== undefined && `, held for ${formatHeldTime(hold)}`}
               </span>
             </li>
           );

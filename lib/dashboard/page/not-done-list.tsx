@@ -1,19 +1,18 @@
-import type { NotDoneRow } from '../protocol.js';
+import type { JobRow, NotDoneRow } from '../protocol.js';
 import { ActionButton } from './action-button.js';
 import { formatDateTime } from './format.js';
 import type { JobChange } from './job-dialog.js';
 import './not-done-list.css';
 
 export interface NotDoneListProps {
-  readonly name: string;
-  readonly ranges: readonly NotDoneRow[];
-  readonly isPaused: boolean;
+  readonly job: JobRow;
   /** Undefined if this dashboard changes nothing. */
   readonly onRequest: ((change: JobChange) => void) | undefined;
 }
 
 /** The scheduled times of a job that are neither completed nor resolved. */
-export function NotDoneList({ name, ranges, isPaused, onRequest }: NotDoneListProps) {
+export function NotDoneList({ job, onRequest }: NotDoneListProps) {
+  const { name, notDone: ranges = [], paused } = job;
   return (
     <div class="not-done">
       <h3>Not done</h3>
@@ -24,7 +23,8 @@ export function NotDoneList({ name, ranges, isPaused, onRequest }: NotDoneListPr
             <p>
               <b>{range.result}:</b> {range.description}
               {range.count === undefined && ', not counted yet'}
-              {range.isRetrying && (isPaused ? '. The retry waits for “Resume”.' : '. The retry is under way.')}
+              {range.isRetrying && (paused ? '. The retry waits for “Resume”.' : '. The retry is under way.')}
+              <ErrorOfRange job={job} range={range} />
             </p>
             {onRequest && <RangeActions name={name} range={range} onRequest={onRequest} />}
           </li>
@@ -37,6 +37,15 @@ export function NotDoneList({ name, ranges, isPaused, onRequest }: NotDoneListPr
       )}
     </div>
   );
+}
+
+/** Later runs can have pushed the failure far down in the history. The details begin with the error of the job itself. */
+function ErrorOfRange({ job, range }: { readonly job: JobRow; readonly range: NotDoneRow }) {
+  const { errorMessage } =
+    job.runs.findLast(
+      ({ result, scheduledAt = 0 }) => result === 'failed' && range.first <= scheduledAt && scheduledAt <= range.last,
+    ) ?? {};
+  return errorMessage && errorMessage !== job.errorMessage ? <span class="error-message">{errorMessage}</span> : null;
 }
 
 interface RangeActionsProps {

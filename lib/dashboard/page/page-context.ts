@@ -10,6 +10,10 @@ export interface Page {
   readonly seenAt: number;
   /** The page has no connection to its server. */
   readonly isOutdated: boolean;
+  /** The page has no connection, or the server can't read the locks. */
+  readonly hasOutdatedLocks: boolean;
+  /** The moment for which the locks are shown: `now`, or `seenAt` if they are outdated. */
+  readonly locksTime: number;
 }
 
 export const PageContext = createContext<Page | undefined>(undefined);

@@ -1,3 +1,4 @@
+import type { PastHold } from '../protocol.js';
 import { conditionOf, hasOutdatedJobs } from './dashboard-state.js';
 import { waitersOf, type HeldKey } from './held-key.js';
 import { hasProblem } from './job-problem.js';
@@ -7,14 +8,14 @@ import './tiles.css';
 export interface TilesProps {
   /** The rows of the table. A semaphore counts once. */
   readonly keys: ReadonlyMap<string, HeldKey>;
-  readonly lossCount: number;
+  readonly losses: readonly PastHold[];
 }
 
 const UNKNOWN = '–';
 
 /** The most important numbers. */
-export function Tiles({ keys, lossCount }: TilesProps) {
-  const { state, seenAt, isOutdated } = usePage();
+export function Tiles({ keys, losses }: TilesProps) {
+  const { state, seenAt, isOutdated, hasOutdatedLocks } = usePage();
   const { truncated, jobs } = state;
   const all = [...keys.values()];
   const waiters = all.flatMap((held) => waitersOf(held) ?? []);
@@ -23,8 +24,12 @@ export function Tiles({ keys, lossCount }: TilesProps) {
   const isWaitingUnknown = waiters.length === 0 && all.length > 0;
   const waitingCount = waiters.reduce((sum, count) => sum + count, 0);
   const problemCount = jobs.filter(hasProblem).length;
-  const format = (count: number, suffix = ''): string => (isOutdated ? UNKNOWN : count.toLocaleString('en') + suffix);
-  const formatJobs = (count: number): string => (hasOutdatedJobs(state) ? UNKNOWN : format(count));
+  const certainLosses = losses.filter(({ end }) => end !== 'unknown').length;
+  const possibleLosses = losses.length > certainLosses ? ` to ${losses.length.toLocaleString('en')}` : '';
+  const format = (count: number, suffix = ''): string =>
+    hasOutdatedLocks ? UNKNOWN : count.toLocaleString('en') + suffix;
+  const formatJobs = (count: number): string =>
+    isOutdated || hasOutdatedJobs(state) ? UNKNOWN : count.toLocaleString('en');
   return (
     <dl class={`tiles ${jobs.length > 0 ? 'with-jobs' : ''}`}>
       {jobs.length > 0 && (
@@ -41,7 +46,7 @@ export function Tiles({ keys, lossCount }: TilesProps) {
       <Tile id="held" title="Locks held" value={format(all.length, truncated ? '+' : '')} />
       <Tile id="waiting" title="Waiting processes" value={isWaitingUnknown ? UNKNOWN : format(waitingCount)} />
       <Tile id="late" title="Renewal overdue" value={format(lateCount)} isAlarm={lateCount > 0} />
-      <Tile id="lost" title="Locks lost" value={format(lossCount)} isAlarm={lossCount > 0} />
+      <Tile id="lost" title="Locks lost" value={format(certainLosses, possibleLosses)} isAlarm={losses.length > 0} />
     </dl>
   );
 }

@@ -97,6 +97,15 @@ describe.each([
   const release = (body: object, headers: Record<string, string> = {}, path = 'locks'): Promise<Response> =>
     fetch(`${url}/${path}/release`, { method: 'POST', headers: { ...order, ...headers }, body: JSON.stringify(body) });
 
+  it.each(['locks', 'ops/billing'])(
+    'redirects /%s/ to the path without the slash, and serves nothing there',
+    async (path) => {
+      const response = await fetch(`${url}/${path}/?a=b`, { redirect: 'manual', headers: admin });
+      const target = new URL(response.headers.get('location')!, response.url).href;
+      expect([response.status, target, await response.text()]).toEqual([302, `${url}/${path}?a=b`, '']);
+    },
+  );
+
   it.each([
     ['GET', 'locks'],
     ['GET', 'locks/events'],

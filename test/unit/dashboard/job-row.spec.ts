@@ -34,15 +34,16 @@ describe('The advised action for a job', () => {
     ['a run that cannot be repeated', 'resolve', failed({ resolveOnly: true })],
     ['a failed run of a stopped job', 'resolve', failed({}, STOPPED)],
     ['a repetition that does not start', 'resolve', failed({ blockedBy: 'unknown' })],
-    [
-      'a job that no instance has',
-      'forget',
-      failed({ result: 'missed', cause: 'absent' }, { ...HEALTHY, nextAt: DUE }),
-    ],
-    ['an overdue job without an incomplete run', 'forget', { ...HEALTHY, overdue: true }],
   ])('for %s is %s, as in the log', (_, action, job) => {
     expect(toJobRow(job, '').advisedAction).toBe(action);
     expect(/--(retry|resolve|forget)/.exec(describeProblem(job, '')!)?.[1]).toBe(action);
+  });
+
+  it.each([
+    ['a job that no instance has', failed({ result: 'missed', cause: 'absent' }, { ...HEALTHY, nextAt: DUE })],
+    ['an overdue job without an incomplete run', { ...HEALTHY, overdue: true }],
+  ])('is missing for %s, because forgetting it drops its runs', (_, job) => {
+    expect(toJobRow(job, '').advisedAction).toBeUndefined();
   });
 
   it.each<[string, JobStatus & Partial<Attention>]>([

@@ -250,7 +250,7 @@ describe('LockMonitor', () => {
     const overdue = expect.stringContaining(`${PHRASES.noSuccess} since`);
     const notDone = [expect.objectContaining({ first: at + 60_000, count: 1, result: 'missed' })];
     const summary = expect.stringContaining('was missed');
-    const unattended = { ...job, missed, incomplete, notDone, summary, advisedAction: 'forget' };
+    const unattended = { ...job, missed, incomplete, notDone, summary };
     expect(sent()).toEqual([job, unattended, { ...unattended, overdue }]);
   });
 

@@ -143,6 +143,24 @@ function read(afterMs: number, locks: readonly LockEntry[], { truncated = false,
 const ends = (): string[] => history.since(0).map(({ key, end }) => `${key} ${end}`);
 
 describe('LockTable', () => {
+  it('does not know the end of a lock that an outage can have ended', () => {
+    const withoutExpiry = (key: string) => lock(key, { remainingMs: undefined as never });
+    const [late, kept] = [withoutExpiry('listed once more'), withoutExpiry('kept')];
+    read(0, [lock('short', { remainingMs: 9000 }), lock('long'), withoutExpiry('session'), late, kept]);
+    table.recordOutage();
+    read(20_000, [late, kept]);
+    read(1000, [kept]);
+    read(1000, []);
+    expect(ends()).toEqual([
+      'short unknown',
+      'long ended',
+      'session unknown',
+      'listed once more unknown',
+      'kept ended',
+    ]);
+    expect(history.since(0)[0]!.to).toBe(START);
+  });
+
   it('returns all locks at first, and then only changes', () => {
     read(0, [lock('a'), lock('b')]);
     expect(table.changesSince(undefined)).toMatchObject({ full: true, removed: [] });

@@ -159,12 +159,12 @@ describe.each(ADAPTERS)('A client that a proxy keeps away from /api/locks, on %s
       path.replace('/locks', '//locks'),
       path.replace('/locks', '/./locks'),
       `/${path}`,
-      `${path}/`,
       `${path}//`,
       `${path};a`,
       `http://localhost${path}`,
     ]);
     for (const path of spellings) expect([path, await statusOf(port, path, session)]).toEqual([path, 404]);
+    for (const path of paths) expect([path, await statusOf(port, `${path}/`, session)]).toEqual([path, 302]);
   });
 });
 

@@ -145,7 +145,7 @@ describe('The dashboard', () => {
     expect(await row.locator('.error-message').allTextContents()).toEqual(['Card declined']);
     await toggle();
     await row.locator('.small-table').getByText('Card declined').waitFor();
-    expect(await row.locator('.error-message').getByText('Card declined').count()).toBe(1);
+    expect(await row.locator('p.error-message').allTextContents()).toEqual(['Card declined']);
 
     // The history keeps only the last 20 failures.
     const lastFailure = runs + 22;

@@ -132,3 +132,14 @@ describe('findLosses', () => {
     expect(losses[1]).toMatchObject({ pod: 'p', pid: 7, from: SERVER_TIME - 8, end: 'lost' });
   });
 });
+
+it('A lock of the server process that this dashboard has released is no loss', () => {
+  const losses = [{ at: SERVER_TIME, key: 'a', token: 1, heldMs: 5000, reason: 'taken' }] as const;
+  apply({
+    server: { manager: 'default', pod: 'shop', pid: 1, release: true },
+    statistics: { waitHistogram: [], intervals: [], labels: [], losses, lossCount: 1 },
+  });
+  expect(findLosses(state)).toHaveLength(1);
+  apply({ pastHolds: [hold({ end: 'forced' })] });
+  expect(findLosses(state)).toEqual([]);
+});
