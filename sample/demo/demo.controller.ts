@@ -57,6 +57,11 @@ export class DemoController {
     return (await this.locks.jobs()).flatMap(({ notDone = [] }) => notDone);
   }
 
+  @Get('billing/paused')
+  async isBillingPaused(): Promise<boolean> {
+    return (await this.locks.jobs()).some(({ paused }) => paused !== undefined);
+  }
+
   @Post('long-job')
   @WithLock('job:long')
   async runLongJob(@CurrentLock() lock: Lock): Promise<{ token: number }> {

@@ -293,11 +293,18 @@ describe('The page of the demo', () => {
     await page.setViewportSize({ width: 1280, height: 720 });
     expect(await press(DEPLOY)).toBe(202);
     await card(DEPLOY).getByRole('button', { name: 'Running' }).waitFor();
+    await page.evaluate(`window.notices = [];
+      new MutationObserver(() => notices.push(...[...document.querySelectorAll('#connection-notice')].map((each) => each.textContent)))
+        .observe(document.body, { subtree: true, childList: true, characterData: true })`);
     demo.signal('SIGINT');
 
     expect((await demo.exited).code).toBe(0);
     await page.getByText('The demo does not respond').waitFor();
     await expectConnectionNotice(page);
+    expect(await page.getByRole('button', { disabled: false }).count()).toBe(0);
+    expect(
+      (await page.evaluate<string[]>('notices')).filter((text) => !text.startsWith('The demo does not respond')),
+    ).toEqual([]);
     expect(await page.locator('main').innerText()).not.toContain('Running …');
     expect(await card('Instances').innerText()).not.toContain('running');
   });

@@ -24,8 +24,15 @@ export function ScenarioCard({ scenario, isOutdated, dashboardUrl, refusal, onRu
             Retry it in the dashboard
           </a>
         )}
+        {/* With `disabled`, the button would lose the focus. */}
         {!unavailable && !isWaiting && (
-          <button type="button" class="primary" aria-label={`${action}: ${title}`} onClick={onRun}>
+          <button
+            type="button"
+            class="primary"
+            aria-label={`${action}: ${title}`}
+            aria-disabled={isOutdated}
+            onClick={() => !isOutdated && onRun()}
+          >
             {action}
           </button>
         )}

@@ -1,11 +1,12 @@
 import { setTimeout } from 'node:timers/promises';
 import { scheduledTimeOf, type BillingLedger } from '../billing-ledger.js';
+import type { Instance } from '../instances.js';
 import type { Check } from '../protocol.js';
 import { BILLING_INTERVAL_MS } from '../shop-application.js';
 import { post, waitUntil, type ScenarioContext } from './scenario.js';
 
 export const ACCOUNTS = ['a', 'b', 'c'];
-export const NO_RUN = 'No billing run has begun. If you have paused the job, resume it in the dashboard.';
+export const NO_RUN = 'No billing run has begun.';
 const RUNS = 3;
 
 interface Charge {
@@ -49,6 +50,14 @@ export async function checkCaughtUp(ledger: BillingLedger, since: number, signal
     times.filter((time) => ledger.chargedFor(time).length === ACCOUNTS.length).length;
   const passed = await waitUntil(() => countCompleted() === count, signal);
   return { name: 'billing caught up', result: `${countCompleted()} of ${count} scheduled runs completed`, passed };
+}
+
+/** Returns what to do if the billing has not run. */
+export async function adviseOnBilling(instances: readonly Pick<Instance, 'url' | 'state'>[]): Promise<string> {
+  const running = instances.find(({ state }) => state === 'running');
+  const response = running && (await fetch(`${running.url}/demo/billing/paused`).catch(() => undefined));
+  const isPaused = (await response?.text()) === 'true';
+  return isPaused ? 'The job is paused, so resume it in the dashboard.' : 'The dashboard shows the state of the job.';
 }
 
 /** In UTC, as in the dashboard. */

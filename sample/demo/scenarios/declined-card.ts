@@ -4,7 +4,7 @@ import { CardDeclinedError } from '../bank.js';
 import { scheduledTimeOf } from '../billing-ledger.js';
 import type { Instances } from '../instances.js';
 import type { Check } from '../protocol.js';
-import { ACCOUNTS, NO_RUN, timeOfDay } from './billing.js';
+import { ACCOUNTS, adviseOnBilling, NO_RUN, timeOfDay } from './billing.js';
 import { waitUntil, type Scenario, type ScenarioContext } from './scenario.js';
 
 const DECLINED_ACCOUNT = 'b';
@@ -27,7 +27,7 @@ export function declinedCard(): { scenario: Scenario; followUp: Scenario } {
     scenario: async (context) => {
       run = await declineInNextRun(context);
       if (run) return [await checkFailure(run, context)];
-      context.report.summary(NO_RUN);
+      context.report.summary(`${NO_RUN} ${await adviseOnBilling(context.instances)}`);
       return [{ name: 'card declined', result: 'no run has begun', passed: false }];
     },
     followUp: async (context) => (run ? [await checkRetry(run, context)] : []),

@@ -1,6 +1,6 @@
 import { scheduledTimeOf } from '../billing-ledger.js';
 import type { Instance } from '../instances.js';
-import { ACCOUNTS, NO_RUN } from './billing.js';
+import { ACCOUNTS, adviseOnBilling, NO_RUN } from './billing.js';
 import { post, waitUntil, type Scenario } from './scenario.js';
 
 const CHECK = 'interrupted billing completed';
@@ -32,7 +32,7 @@ export const interruptedBilling: Scenario = async ({ instances, bank, report, si
   });
   await waitUntil(() => interrupted !== undefined, signal);
   if (!interrupted) {
-    report.summary(NO_RUN);
+    report.summary(`${NO_RUN} ${await adviseOnBilling(instances)}`);
     return [{ name: CHECK, result: 'no run has begun', passed: false }];
   }
 

@@ -5,11 +5,11 @@ import type { Instance, Instances } from '../instances.js';
 import type { LocalRedis } from '../local-servers.js';
 import type { Check } from '../protocol.js';
 import type { ScenarioReport } from '../report.js';
-import { checkCaughtUp } from './billing.js';
+import { adviseOnBilling, checkCaughtUp } from './billing.js';
 import { post, waitUntil, type Reply, type Scenario } from './scenario.js';
 
 export const OUTAGE_TITLE = 'All Redis servers fail and come back';
-const NOT_CAUGHT_UP = 'The billing has not caught up. If you have paused the job, resume it in the dashboard.';
+const NOT_CAUGHT_UP = 'The billing has not caught up.';
 const JOBS_PER_STEP = 10;
 const SHORT_JOB_MS = 30;
 const REQUEST_INTERVAL_MS = 100;
@@ -25,7 +25,7 @@ const OUTCOMES: Record<number, string> = {
  */
 export const redisOutage =
   (redis: readonly LocalRedis[]): Scenario =>
-  async ({ startInstances, waitUntilReady, bank, report, signal: interrupted }) => {
+  async ({ instances: shop, startInstances, waitUntilReady, bank, report, signal: interrupted }) => {
     report.scenario(
       OUTAGE_TITLE,
       'Three more instances with forRoot({ nodes, fallback: postgres(…) }): locks move to PostgreSQL and back.',
@@ -78,7 +78,7 @@ export const redisOutage =
     await waitUntilReady();
     const billing = await checkCaughtUp(bank.ledger, startedAt, interrupted);
     report.event('demo', `billing: ${billing.result}`);
-    report.summary(billing.passed ? jobs.summary() : NOT_CAUGHT_UP);
+    report.summary(billing.passed ? jobs.summary() : `${NOT_CAUGHT_UP} ${await adviseOnBilling(shop)}`);
     return [failover.check(), ...jobs.checks(), ...interruptions, billing];
   };
 
