@@ -27,6 +27,11 @@ export function methodsFor(store: LockStore, { mode }: Pick<StoredLock, 'mode'>)
 /** What a held lock needs from its store. */
 export type LockClient = Pick<StoreClient, 'onLoss' | 'sessionRemainingMs' | 'renew' | 'renewAlone' | 'release'>;
 
+/** The part of `Turns` that connects a release with the next call of this process. */
+interface ReleasingTurns extends Pick<LockStore, 'release'> {
+  letNextJoin(key: string): void;
+}
+
 /** Sends requests for held locks to the store. A lock over several keys needs one request for each key. */
 export class StoreClient {
   /** While a batch is collected: its renewals, by ttl. */
@@ -34,7 +39,7 @@ export class StoreClient {
 
   constructor(
     private readonly store: LockStore,
-    private readonly turns?: Pick<LockStore, 'release'>,
+    private readonly turns?: ReleasingTurns,
   ) {}
 
   /** Calls `onLost` when the store itself notices that the lock is lost. Undefined if the store can't notice. */
@@ -71,6 +76,7 @@ export class StoreClient {
   release(lock: StoredLock, keepForMs: number): Promise<boolean> {
     const keepFor = keepForMs > 0 ? Math.ceil(keepForMs) : undefined;
     const isPlain = keepFor === undefined && lock.mode === 'exclusive' && lock.keys.length === 1;
+    if (!isPlain) for (const key of lock.keys) this.turns?.letNextJoin(key);
     const methods = isPlain && this.turns ? this.turns : methodsFor(this.store, lock);
     return forEachKey(lock, (key, owner) => methods.release(key, owner, keepFor));
   }

@@ -47,6 +47,20 @@ describe.each(DIRECTIONS)('A rolling deploy on one Redis, from %s to %s', (from,
     }
   });
 
+  it.each(['exclusive', 'shared'] as const)('lets no backlog starve %s calls of the other version', async (mode) => {
+    const [busy, alsoBusy, quiet] = [await open(from), await open(from), await open(to)];
+    const held = await busy.acquire(`backlog:${from}:${mode}`);
+    const served: LockManager[] = [];
+    const call = (locks: LockManager, options = {}) =>
+      locks.withLock(held.key, { wait: '1m', ...options }, () => served.push(locks));
+    const backlog = Array.from({ length: 40 }, (_, number) => call(number % 2 ? busy : alsoBusy));
+    await eventually(async () => expect(await busy.inspect(held.key)).toMatchObject({ waiters: 2 }));
+    const late = call(quiet, { mode });
+    await eventually(async () => expect(await busy.inspect(held.key)).toMatchObject({ waiters: 3 }));
+    await Promise.all([held.release(), late, ...backlog]);
+    expect(served.indexOf(quiet)).toBeLessThan(3);
+  });
+
   it('holds a key until the last of many readers of both versions has released it', async () => {
     const [one, other, key] = [await open(from), await open(to), `catalog:${from}`];
     const read = (locks: LockManager) => Array.from({ length: 150 }, () => locks.acquire(key, { mode: 'shared' }));

@@ -1,6 +1,7 @@
 import type { Failure } from '../../../common/failure.js';
 import type { PrimaryNode } from '../../fallback-store.js';
 import type { QueueEntry, ReplicaHealth, StoreObserver } from '../../lock-store.js';
+import type { Arrival } from '../../support/arrival.js';
 import type { Mark } from '../../support/marked-grant.js';
 import { TICKET_INFIX } from '../../support/owner.js';
 import type { ServerClock } from '../../support/server-clock.js';
@@ -84,6 +85,8 @@ export interface NodeRequest {
 /** Where an attempt joins the queue: at the end, unless it says otherwise. */
 export interface QueuePlace {
   readonly atFront?: boolean | undefined;
+  /** Moves the attempt to its place in the order of arrival, unless it is `atFront`. */
+  readonly arrival?: Arrival | undefined;
   /** The attempt takes over the place of this earlier one, if that is still in the queue. */
   readonly previousOwner?: string | undefined;
   /** Proves that the message about a hand-off comes from the lock scripts. */

@@ -4,47 +4,13 @@ import { randomUUID } from 'node:crypto';
 import type { LockOptions } from '../../../../lib/locks/lock.options.js';
 import { LockManager } from '../../../../lib/manager/lock-manager.js';
 import { connectRedis } from '../../../../lib/stores/redis/connect-redis.js';
-import type { RedisNodeEntry } from '../../../../lib/stores/redis/redis-client.js';
 import { FaultyStore } from '../../../../lib/testing/faulty-store.js';
 import { eventually } from '../../../support/eventually.js';
 import { onTestFinished } from '../../../support/on-test-finished.js';
-import { RedisCluster } from '../../../support/servers/redis-cluster.js';
-import { RedisReplicas } from '../../../support/servers/redis-replicas.js';
-import { RedisSentinel } from '../../../support/servers/redis-sentinel.js';
 import { RedisServer } from '../../../support/servers/redis-server.js';
-import { IS_THOROUGH } from '../../../support/thorough.mjs';
+import { TOPOLOGIES, type Topology } from './topologies.js';
 
-interface Topology {
-  readonly node: RedisNodeEntry;
-  readonly replicas?: number;
-  stop(): Promise<void>;
-}
-
-const TOPOLOGIES = Object.entries<() => Promise<Topology>>({
-  'one Redis': async () => {
-    const server = await RedisServer.start();
-    return { node: server.url, stop: () => server.stop() };
-  },
-  'a primary with the option replicas': async () => {
-    const group = await RedisReplicas.start();
-    return { node: group.url, replicas: 1, stop: () => group.stop() };
-  },
-  Sentinel: async () => {
-    const sentinel = await RedisSentinel.start();
-    return { node: sentinel.options, stop: () => sentinel.stop() };
-  },
-  'a Cluster': async () => {
-    const cluster = await RedisCluster.start();
-    const client = await cluster.connect();
-    const stop = (): Promise<void> => {
-      client.disconnect();
-      return cluster.stop();
-    };
-    return { node: client, stop };
-  },
-});
-
-describe.each(IS_THOROUGH ? TOPOLOGIES : TOPOLOGIES.slice(0, 1))('On %s, the next call of a process', (_, start) => {
+describe.each(TOPOLOGIES)('On %s, the next call of a process', (_, start) => {
   let topology: Topology;
   beforeAll(async () => void (topology = await start()), 120_000);
   afterAll(() => topology.stop());

@@ -60,11 +60,11 @@ class LingeringConnection extends NodeConnection {
 }
 
 /** Redis nodes that never fail. */
-export function steadyRedis(timeline: Timeline, count: number): Connect {
+export function steadyRedis(timeline: Timeline, count: number, Node = ModelNode): Connect {
   const times = toNodeTimes({ ttlMs: DEFAULT_TTL_MS });
   const nodes = Array.from({ length: count }, () => {
     const settings = { retentionMs: FENCE_RETENTION_MS, quarantineMs: times.quarantineMs };
-    const node = new ModelNode(settings, () => Math.floor(EPOCH_MS + timeline.nowMs));
+    const node = new Node(settings, () => Math.floor(EPOCH_MS + timeline.nowMs));
     node.endQuarantine();
     return node;
   });

@@ -5,6 +5,8 @@ import { handOffChannel, releaseChannel } from '../../../../lib/stores/redis/nod
 import type { NodeReply, NodeRequest } from '../../../../lib/stores/redis/node/lock-node.js';
 import { HAND_OFF_MS, READER_SECRET } from '../../../../lib/stores/redis/node/lua.js';
 import { READERS } from '../../../../lib/stores/redis/node/reader-lua.js';
+import { formatQueue, indexOf, nameOf, parseQueue, sortedPlace, toStamp } from './model-queue.js';
+import type { QueueEntry, Stamp } from './model-queue.js';
 
 export interface ModelSettings {
   readonly retentionMs: number;
@@ -18,13 +20,6 @@ interface Entry<T> {
 
 /** A subscribed connection. Returns whether the server counts it: a replica delivers messages without being counted. */
 export type Subscriber = (channel: string, message: string) => boolean;
-
-/** A waiting attempt. It gets the key for `ms` at first. */
-interface QueueEntry {
-  readonly owner: string;
-  readonly ms: number;
-  readonly secret: string;
-}
 
 const QUEUE_MS = 60_000;
 const DONE: NodeReply = { status: 'yes', token: 0 };
@@ -245,6 +240,11 @@ export class ModelNode {
     return REFUSED;
   }
 
+  /** Whether an entry goes before its neighbor in the queue. */
+  protected passes(this: void, one: Stamp, other: Stamp): boolean {
+    return one.arrival < other.arrival && one.deadline <= other.deadline;
+  }
+
   /** A fence is kept until the clock has passed its token by the retention. */
   protected fenceExpiresAt(token: number): number {
     return Math.floor(token / 1000) + this.settings.retentionMs;
@@ -420,11 +420,13 @@ export class ModelNode {
 
   /** @param index the place of the previous attempt, or -1 */
   #joinQueue({ key, owner, ttlMs, queuePlace }: NodeRequest, entries: QueueEntry[], index: number): void {
-    const entry = { owner, ms: Math.min(ttlMs, HAND_OFF_MS), secret: queuePlace?.secret ?? '' };
-    if (index >= 0) entries[index] = entry;
-    else if (queuePlace?.atFront) entries.unshift(entry);
-    else if (queuePlace) entries.push(entry);
-    this.#writeQueue(key, entries);
+    if (!queuePlace) return this.#writeQueue(key, entries);
+    const { atFront, arrival, secret } = queuePlace;
+    const [replaced] = index >= 0 ? entries.splice(index, 1) : [];
+    const stamp = arrival && !atFront ? toStamp(arrival, this.clock(), replaced) : undefined;
+    const start = replaced ? index : atFront ? 0 : entries.length;
+    const place = stamp ? sortedPlace(entries, start, stamp, this.passes) : start;
+    this.#writeQueue(key, entries.toSpliced(place, 0, { owner, stamp, ms: Math.min(ttlMs, HAND_OFF_MS), secret }));
   }
 
   #leaveQueue({ key, owner }: NodeRequest): NodeReply {
@@ -460,9 +462,9 @@ export class ModelNode {
   }
 
   /** Returns the number of subscribers that the server counts. */
-  #wake({ owner, secret }: QueueEntry): number {
-    const message = `${owner}  `;
-    return this.#publish(handOffChannel('', owner), message + hash('sha1', message + secret));
+  #wake(entry: QueueEntry): number {
+    const message = `${nameOf(entry)}  `;
+    return this.#publish(handOffChannel('', entry.owner), message + hash('sha1', message + entry.secret));
   }
 
   #notifyRelease(key: string, owner: string): number {
@@ -477,16 +479,11 @@ export class ModelNode {
   }
 
   #readQueue(key: string): QueueEntry[] {
-    const entries = (this.queue(key) ?? '').split(' ').filter(Boolean);
-    return entries.map((entry) => {
-      const [, owner, ms, secret] = /^(.+)\/(\d+)\/(.*)$/.exec(entry) as unknown as [string, string, string, string];
-      return { owner, ms: Number(ms), secret };
-    });
+    return parseQueue(this.queue(key) ?? '');
   }
 
   #writeQueue(key: string, entries: readonly QueueEntry[]): void {
-    const text = entries.map(({ owner, ms, secret }) => `${owner}/${ms}/${secret}`).join(' ');
-    this.write(this.#queues, key, text, QUEUE_MS);
+    this.write(this.#queues, key, formatQueue(entries), QUEUE_MS);
   }
 
   /** Never shortens the retention. */
@@ -511,8 +508,4 @@ export class ModelNode {
     this.#markedAt ??= this.clock();
     return Math.min(this.#markedAt + quarantineMs - this.clock(), quarantineMs);
   }
-}
-
-function indexOf(entries: readonly QueueEntry[], owner: string | undefined): number {
-  return entries.findIndex((entry) => entry.owner === owner);
 }

@@ -1,5 +1,6 @@
 import type { NodeReply, NodeRequest } from '../../../../lib/stores/redis/node/lock-node.js';
 import { ModelNode } from './model-node.js';
+import type { Stamp } from './model-queue.js';
 
 // Nodes that break one rule of the protocol. The simulations must detect each of them.
 
@@ -119,5 +120,19 @@ export class LateMarkNode extends ModelNode {
 export class UncheckedPickupNode extends ModelNode {
   protected override refuseAsMarked(request: NodeRequest): NodeReply | undefined {
     return request.queuePlace?.previousOwner === undefined ? super.refuseAsMarked(request) : undefined;
+  }
+}
+
+/** Keeps the instances in the order in which they have joined the queue. */
+export class UnsortedQueueNode extends ModelNode {
+  protected override passes(): boolean {
+    return false;
+  }
+}
+
+/** Sorts the queue by arrival, whenever the calls give up. */
+export class ArrivalOnlyNode extends ModelNode {
+  protected override passes(this: void, one: Stamp, other: Stamp): boolean {
+    return one.arrival < other.arrival;
   }
 }

@@ -6,6 +6,7 @@ import type { NodeReply, NodeRequest, NodeVerb } from '../../../../../lib/stores
 import { READER_SECRET } from '../../../../../lib/stores/redis/node/lua.js';
 import { READERS } from '../../../../../lib/stores/redis/node/reader-lua.js';
 import { RedisNode } from '../../../../../lib/stores/redis/node/redis-node.js';
+import type { Arrival } from '../../../../../lib/stores/support/arrival.js';
 import { RedisServer, stopAll } from '../../../../support/servers/redis-server.js';
 import { Prng } from '../../../../verification/simulation/prng.js';
 import { ModelNode } from '../../../../verification/simulation/tokens/model-node.js';
@@ -15,6 +16,7 @@ import { ask } from '../../../../unit/stores/redis/promised.js';
 const TTL_MS = 3_600_000;
 /** Shorter than a hand-off. */
 const SHORT_MS = 1500;
+const ROUNDS = 900;
 const SLOW = 30_000;
 const STARTED_AT = Date.now();
 /** Ahead of the server's clock, which the model doesn't know, so that a hand-off continues from the fence. */
@@ -69,8 +71,19 @@ function parseReaders(holder: string | null | undefined, text: string | null | u
   return holder === READERS ? [...text!.matchAll(/\n(\S+) \d+/g)].map(([, owner]) => owner!) : [];
 }
 
+/** Only the clock of the server advances, so all arrivals and deadlines differ by more than a test takes. */
+function randomArrival(random: Prng, round: number): Arrival {
+  const waitedMs = ((round * 389) % ROUNDS) * TTL_MS;
+  return { waitedMs, waitMs: random.pick([1, 2]) * ROUNDS * TTL_MS, isRepeat: random.chance(0.5) };
+}
+
+/** Removes the times of a stamp, and the hash that covers them. */
+function withoutTimes(text: string): string {
+  return text.replaceAll(/@\d+\+\d+(  \S+$)?/g, '@');
+}
+
 /** Most releases come from the holder. */
-function randomRequest(random: Prng, model: ModelNode): NodeRequest {
+function randomRequest(random: Prng, model: ModelNode, round: number): NodeRequest {
   const verb = random.pick(random.chance(0.4) ? READER_VERBS : VERBS);
   const kept = verb === 'release' && random.chance(0.1);
   const ms = verb === 'release' && !kept ? 0 : verb === 'queue' && random.chance(0.5) ? SHORT_MS : TTL_MS;
@@ -78,7 +91,8 @@ function randomRequest(random: Prng, model: ModelNode): NodeRequest {
     (verb === 'queue' || verb === 'share') && random.chance(0.8)
       ? {
           queuePlace: {
-            atFront: random.chance(0.4),
+            atFront: random.chance(0.2),
+            arrival: random.chance(0.8) ? randomArrival(random, round) : undefined,
             previousOwner: random.chance(0.4) ? random.pick(OWNERS) : undefined,
             secret: verb === 'share' ? `${READER_SECRET}3` : random.pick(['one', 'two-2', '']),
           },
@@ -106,8 +120,8 @@ describe('The scripts with a queue on a real server', () => {
     subscriber.on('message', (channel: string, message: string) => published.push(`${channel}: ${message}`));
     await subscriber.subscribe(...CHANNELS);
 
-    for (let round = 0; round < 900; round++) {
-      const request = randomRequest(random, model);
+    for (let round = 0; round < ROUNDS; round++) {
+      const request = randomRequest(random, model, round);
       const names = namesOf(request.key);
       if (random.chance(0.1)) {
         model.expireLock(request.key);
@@ -128,16 +142,23 @@ describe('The scripts with a queue on a real server', () => {
       await client.pexpireat(names[3], endsAt);
       const writers = await client.get(`${names[3]}s`);
       if (writers !== null) await client.set(`${names[3]}s`, writers.replace(/ \d+/g, ` ${endsAt}`), 'PXAT', endsAt);
-      expect({ sent, holder, readers: parseReaders(holder, readers), fence: Number(fence), queue }).toEqual({
+      const modelQueue = model.queue(request.key);
+      expect({
+        sent,
+        holder,
+        readers: parseReaders(holder, readers),
+        fence: Number(fence),
+        queue: queue && withoutTimes(queue),
+      }).toEqual({
         sent,
         holder: model.holder(request.key) ?? null,
         readers: model.readers(request.key),
         fence: model.fence(request.key),
-        queue: model.queue(request.key) ?? null,
+        queue: modelQueue === undefined ? null : withoutTimes(modelQueue),
       });
     }
     await subscriber.ping();
-    expect(published).toEqual(expected);
+    expect(published.map(withoutTimes)).toEqual(expected.map(withoutTimes));
     for (const rare of [/turn:.*: \S+  \S+$/, /:free: /]) {
       expect(expected.filter((each) => rare.test(each)).length).toBeGreaterThan(5);
     }
