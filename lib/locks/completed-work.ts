@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto';
 import { Backoff } from '../common/backoff.js';
-import { isPermanent, LockDoneError, toUnavailableError, type LockUnavailableError } from '../common/errors.js';
+import { isPermanent, toUnavailableError, type LockUnavailableError } from '../common/errors.js';
 import { failureBehind } from '../common/node-failure.js';
 import { allTrue, pause, withTimeout } from '../common/promises.js';
 import { type Runtime } from '../common/runtime.js';
@@ -47,11 +47,6 @@ export class CompletedWork {
     private readonly capabilities: Capabilities,
     private readonly runtime: Runtime,
   ) {}
-
-  /** @throws LockDoneError if the work is done; LockUnavailableError if that is unknown, after the ttl at the latest */
-  async refuseDone(keys: Keys, work: string, settings: MarkSettings): Promise<void> {
-    if (await this.isDone(keys, work, settings)) throw new LockDoneError(keys[0], work);
-  }
 
   /** @throws LockUnavailableError if it is unknown, after the ttl at the latest */
   async isDone(keys: Keys, work: string, settings: MarkSettings): Promise<boolean> {

@@ -14,7 +14,7 @@ import type { Borrowing } from './keeping/borrowing.js';
 interface OnceContext {
   readonly store: Pick<LockStore, 'combinesMarks'>;
   readonly completedWork: CompletedWork;
-  readonly waiters: Pick<Waiters, 'nextCall'>;
+  readonly waiters: Pick<Waiters, 'nextCall' | 'duplicates'>;
 }
 
 /** What the call for the lock does itself. */
@@ -25,6 +25,7 @@ export interface OnceSource {
   /** Returns what is left of the wait, in ms. */
   waitMs(): number;
   backOff(failures: number): Promise<void>;
+  stopWaiting(reason: unknown): void;
 }
 
 /**
@@ -32,12 +33,16 @@ export interface OnceSource {
  *
  * A store with `combinesMarks` looks for the marks with each attempt, and writes them with the release. With any other,
  * the call looks before the grant, which usually saves it, and after it, when nobody else can add a mark.
+ *
+ * Once the store has confirmed that the work is done, its duplicates in this process stop waiting. What a keeper has done
+ * ends no other wait, because it can still be rolled back.
  */
 export class OnceCall {
   readonly #plan: MarkPlan;
   /** With these marks, `isDone` needs no request, both for new work and for a repeat. */
   readonly #plannedNames: readonly string[];
   #granted: { readonly grant: MarkedGrant; readonly known: KnownMarks } | undefined;
+  #leaveDuplicates: (() => void) | undefined;
 
   constructor(
     private readonly context: OnceContext,
@@ -89,7 +94,32 @@ export class OnceCall {
     const { grant, known } = this.#granted;
     const { spelling, own, plain } = this.#plan;
     const keepsPlain = keysOfWork(this.keys, this.settings).length > 1 && known.get(this.settings.once!);
-    return { grant, marks: [...spelling, ...own, ...(keepsPlain ? [] : plain)], onUnmarked };
+    const marks = [...spelling, ...own, ...(keepsPlain ? [] : plain)];
+    return { grant, marks, onMarked: () => this.#tellDuplicates(), onUnmarked };
+  }
+
+  /** Must be called when the call has to wait for a key. A call that gets it at once pays nothing for duplicates. */
+  waitBegan(): void {
+    this.#leaveDuplicates ??= this.context.waiters.duplicates.add(this.#work, () =>
+      this.source.stopWaiting(new LockDoneError(this.keys[0], this.settings.once!)),
+    );
+  }
+
+  /** Equal only for calls that get the same answer from the same marks. */
+  get #work(): string {
+    const { aliases, former, usesFirstKeyOnly } = this.settings;
+    return JSON.stringify([this.keys, this.#plannedNames, aliases, former, usesFirstKeyOnly]);
+  }
+
+  #tellDuplicates(): void {
+    const { duplicates } = this.context.waiters;
+    if (duplicates.size > 0) duplicates.notify(this.#work);
+  }
+
+  /** Must be called only for marks in the store. */
+  #refuseAsDone(name = this.settings.once!): never {
+    this.#tellDuplicates();
+    throw new LockDoneError(this.keys[0], name);
   }
 
   /** Resolves with undefined if marks have refused an attempt, but don't show that the work is done. */
@@ -97,8 +127,7 @@ export class OnceCall {
     try {
       return await this.source.acquire({ ...this.settings, waitMs, markQuery });
     } catch (error) {
-      if (markQuery?.found && this.#plannedNames.every((name) => markQuery.found!.includes(name)))
-        throw new LockDoneError(this.keys[0], this.settings.once!);
+      if (markQuery?.found && this.#plannedNames.every((name) => markQuery.found!.includes(name))) this.#refuseAsDone();
       if (markQuery?.found)
         return void (await this.#checkFound(markQuery.names, markQuery.found).catch(this.#throwUnlessWaiting));
       if (!(error instanceof LockBusyError)) throw error;
@@ -107,6 +136,9 @@ export class OnceCall {
       // The holder may have done the work, and keep the key because of its `minHold`.
       if (hasUnreadMarks || (error.released && wholeWaitMs > 0)) await this.#refuseDone();
       throw error;
+    } finally {
+      this.#leaveDuplicates?.();
+      this.#leaveDuplicates = undefined;
     }
   }
 
@@ -133,12 +165,12 @@ export class OnceCall {
   async #refuseDone(): Promise<void> {
     const { keys, settings } = this;
     this.source.borrowing?.refuseDone(keys, settings);
-    await this.context.completedWork.refuseDone(keys, settings.once!, settings);
+    if (await this.context.completedWork.isDone(keys, settings.once!, settings)) this.#refuseAsDone();
   }
 
   async #refuseDoneName(known: KnownMarks): Promise<void> {
     const name = await this.#findDoneName(known);
-    if (name !== undefined) throw new LockDoneError(this.keys[0], name);
+    if (name !== undefined) this.#refuseAsDone(name);
   }
 
   /** Returns the name or the alias under which the work is done. */

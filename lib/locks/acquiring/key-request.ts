@@ -88,6 +88,7 @@ export class KeyRequest {
       acquire: (request) => this.#acquireKeys(request),
       waitMs: () => msUntil(clock, endsAt),
       backOff: (failures) => this.#backOff(failures, endsAt),
+      stopWaiting: (reason) => this.#stopWaiting?.(reason),
     });
     return this.#once.acquire();
   }
@@ -168,6 +169,7 @@ export class KeyRequest {
   #reportWait(): void {
     // A call for a slot waits only if all slots are taken. For a key, the `Waiter` decides that.
     if (this.settings.slots !== undefined) this.settings.onMustWait?.();
+    this.#once?.waitBegan();
     if (this.#hasReportedWait) return;
     this.#hasReportedWait = true;
     this.context.reporter.waiting({ keys: this.#keys, label: this.settings.label });

@@ -95,6 +95,8 @@ export class WaitQueue<Waiter extends QueuedCall> {
       if (this.first === next) this.#endOverdue();
       for (const reader of readers) void reader.joinHolders();
     };
+    // The readers must ask before the first one can release the key, which would then go to another process.
+    if (canShare) return runInBackground(advance);
     // A call that has just got the key may release it at once, and several calls may give up together.
     afterPromises(() => runInBackground(advance));
   }

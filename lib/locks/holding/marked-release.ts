@@ -13,6 +13,8 @@ import type { StoredLock } from './store-client.js';
 export interface Completion {
   readonly grant: MarkedGrant;
   readonly marks: readonly Mark[];
+  /** Called when the store has confirmed the marks. */
+  onMarked(): void;
   /** Called if the store has not confirmed the marks. The key is then released without them. */
   onUnmarked(error: unknown): void;
   /** Called before each further attempt. */
@@ -66,7 +68,10 @@ export class MarkedRelease {
     this.#isRepeating = false;
     this.#retention?.stop();
     stopWatching?.();
-    if (isOwner) return true;
+    if (isOwner) {
+      completion.onMarked();
+      return true;
+    }
     const loss = findLoss();
     // A lost lock is released as well, because a minority of nodes may still have it.
     const released = client.release(this.#firstKey, isOwner === undefined ? this.#keepForMs : 0);

@@ -71,6 +71,25 @@ describe.each(TOPOLOGIES)('The queue on %s', (_, start) => {
     expect(order).toEqual([...route.keys()]);
   });
 
+  it('wakes the instances that wait for work that is done, also behind other work', async () => {
+    const [holder, other, duplicate] = [await open(topology), await open(topology), await open(topology)];
+    const key = randomUUID();
+    const once = (name: string) => ({ once: name, rememberFor: '1h', wait: '1h' });
+    const [begun, mayEnd] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    const work = holder.locks.withLock(key, once('größe:{1}'), () => (begun.resolve(), mayEnd.promise));
+    await begun.promise;
+    const otherWork = other.locks.acquire(key, once('other'));
+    await untilQueued(holder.locks, key, 1);
+    const repeats = [1, 2, 3].map(() => duplicate.locks.withLock(key, once('größe:{1}'), () => 'ran'));
+    await untilQueued(holder.locks, key, 2);
+    mayEnd.resolve();
+    const [lock] = await Promise.all([otherWork, work]);
+    // With `replicas`, a release has no marks, so a duplicate finds them only under the lock.
+    if (topology.replicas) await lock.release();
+    expect(await Promise.all(repeats)).toEqual([undefined, undefined, undefined]);
+    await lock.release();
+  });
+
   it('shows the owner of a reserved key without its stamp', async () => {
     const [{ store, locks }, key] = [await open(topology), randomUUID()];
     const held = await locks.acquire(key);

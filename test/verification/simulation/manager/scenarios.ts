@@ -60,6 +60,8 @@ export interface Mutation {
   readonly replicas?: true;
   /** When the holder wrongly marks its work as done. */
   readonly marksWork?: 'at the grant' | 'after a failure';
+  /** A call that finds its work done tells all waiting calls of its process that theirs is. */
+  readonly tellsOtherWork?: true;
   readonly useLock?: (lock: Lock, ttlMs: number, process: SimulatedProcess) => UsedLock;
   readonly runtime?: (process: SimulatedProcess) => Runtime;
   readonly connection?: (connection: NodeConnection) => LockNode;
@@ -343,6 +345,14 @@ export const MUTATIONS: readonly Mutated<Scenario>[] = [
     Node: UncheckedPickupNode,
   },
   {
+    name: 'manager with once, waits for other work ended as duplicates',
+    breaks: 'was never completed',
+    runs: 100,
+    once: true,
+    hotKey: true,
+    tellsOtherWork: true,
+  },
+  {
     name: 'manager with slots, release without owner check',
     breaks: 'more holders',
     runs: 100,
@@ -403,7 +413,16 @@ export const MUTATIONS: readonly Mutated<Scenario>[] = [
 
 export function withoutMutation(mutation: Scenario): Scenario {
   const control = { ...mutation };
-  const faults = ['Node', 'quarantine', 'useLock', 'runtime', 'connection', 'yieldsBeforeWork', 'marksWork'] as const;
+  const faults = [
+    'Node',
+    'quarantine',
+    'useLock',
+    'runtime',
+    'connection',
+    'yieldsBeforeWork',
+    'marksWork',
+    'tellsOtherWork',
+  ] as const;
   for (const fault of faults) delete control[fault];
   return control;
 }

@@ -4,6 +4,7 @@ import { managerOf } from '../../../../lib/stores/support/owner.js';
 import { handOffChannel, releaseChannel } from '../../../../lib/stores/redis/node/key-names.js';
 import type { NodeReply, NodeRequest } from '../../../../lib/stores/redis/node/lock-node.js';
 import { HAND_OFF_MS, READER_SECRET } from '../../../../lib/stores/redis/node/lua.js';
+import { tagOf } from '../../../../lib/stores/redis/node/mark-lua.js';
 import { READERS } from '../../../../lib/stores/redis/node/reader-lua.js';
 import { formatQueue, indexOf, nameOf, parseQueue, sortedPlace, toStamp } from './model-queue.js';
 import type { QueueEntry, Stamp } from './model-queue.js';
@@ -71,6 +72,7 @@ export class ModelNode {
       return this.read(this.#marks, `${key} ${marks[0]!.name}`) === owner ? DONE : this.refuseNonOwner(request);
     }
     for (const { name, rememberForMs } of marks) this.writeMark(key, name, rememberForMs, owner);
+    if (request.verb === 'release') this.#wakeAll(key, tagOf(marks[0]!.name));
     return undefined;
   }
 
@@ -343,7 +345,7 @@ export class ModelNode {
     }
     if (index >= 0) this.#writeQueue(key, entries.toSpliced(index, 1));
     this.#writeReaders(key, this.#readersOf(key).set(owner, this.clock() + ttlMs));
-    if (holder !== READERS) this.#wakeReaders(key);
+    if (holder !== READERS) this.#wakeAll(key, READER_SECRET);
     return { status: 'yes', token: minToken };
   }
 
@@ -351,10 +353,8 @@ export class ModelNode {
     for (const entry of this.#readQueue(key)) if (this.#wake(entry) > 0) return;
   }
 
-  #wakeReaders(key: string): void {
-    for (const entry of this.#readQueue(key)) {
-      if (entry.secret.startsWith(READER_SECRET)) this.#wake(entry);
-    }
+  #wakeAll(key: string, startOfSecret: string): void {
+    for (const entry of this.#readQueue(key)) if (entry.secret.startsWith(startOfSecret)) this.#wake(entry);
   }
 
   #changeWriters({ verb, key, owner }: NodeRequest): NodeReply {
@@ -365,7 +365,7 @@ export class ModelNode {
     this.#writerEnds.set(key, ends);
     this.#writers.set(key, { value: this.fence(key), expiresAt });
     if (isAnnounced && expiresAt <= this.clock() && this.queue(key) !== undefined) {
-      this.#wakeReaders(key);
+      this.#wakeAll(key, READER_SECRET);
       this.#publish(releaseChannel(key), READERS);
     }
     return DONE;
