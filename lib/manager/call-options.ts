@@ -1,5 +1,5 @@
 import { LockOptionsError } from '../common/errors.js';
-import type { LockOptions } from '../locks/lock.options.js';
+import type { LockOptions, LockSettings } from '../locks/lock.options.js';
 
 /** The option of `acquire`, `tryAcquire` and `withLock` for calls inside of a `@Cron` method that has no `@WithLock`. */
 export interface TickOptions {
@@ -8,6 +8,12 @@ export interface TickOptions {
    * With false, each instance gets it whenever it is free.
    */
   readonly oncePerTick?: false;
+}
+
+/** For a call without a callback. */
+export function refuseReuse({ reuse }: LockSettings): void {
+  if (!reuse) return;
+  throw new LockOptionsError('lock option', 'reuse', 'this call returns a lock, and no result; use `withLock`.');
 }
 
 /* These functions pass invalid options on, so that they get their error. */

@@ -11,6 +11,7 @@ import { encodedFirst } from '../key-spellings.js';
 import type { LockCallContext } from '../lock-call-context.js';
 import type { LockSettings } from '../lock.options.js';
 import { OnceCall } from '../once-call.js';
+import type { Reuse } from '../reuse.js';
 import type { TaskGroup } from '../shutdown/task-group.js';
 import type { Surroundings } from '../units/surroundings.js';
 import type { Unit } from '../units/unit.js';
@@ -30,6 +31,7 @@ export interface RequestingCall {
   readonly group: TaskGroup | undefined;
   /** Whether code under another lock has started it. */
   readonly isNested: boolean;
+  readonly reuse: Reuse | undefined;
 }
 
 /** For a store that grants locks which the call can't use, or then can't tell whether their work is done. */
@@ -80,6 +82,7 @@ export class KeyRequest {
     const { clock } = this.context.runtime;
     const settings =
       this.#unusedGrants === 0 ? this.settings : { ...this.settings, waitMs: msUntil(clock, waitEndsAt) };
+    if (this.call.reuse) return this.call.reuse.follow(this.#acquireKeys(settings));
     if (settings.once === undefined) return this.#acquireKeys(settings);
     const endsAt = clock.monotonic() + settings.waitMs;
     this.#once = new OnceCall(this.context, encodedFirst(this.#keys, settings), settings, {
@@ -170,6 +173,7 @@ export class KeyRequest {
     // A call for a slot waits only if all slots are taken. For a key, the `Waiter` decides that.
     if (this.settings.slots !== undefined) this.settings.onMustWait?.();
     this.#once?.waitBegan();
+    this.call.reuse?.waitBegan((reason) => this.#stopWaiting?.(reason));
     if (this.#hasReportedWait) return;
     this.#hasReportedWait = true;
     this.context.reporter.waiting({ keys: this.#keys, label: this.settings.label });

@@ -2,11 +2,31 @@ import { toMs, type Duration } from '../../common/duration.js';
 import { LockOptionsError } from '../../common/errors.js';
 import { parseOptions, type OptionParsers, type Parsed } from '../../common/options.js';
 import { JOB_OPTIONS, type JobOptions } from '../../jobs/job.options.js';
-import { LOCK_OPTIONS, toLockSettings, type WithLockOptions } from '../../locks/lock.options.js';
+import { checkReuse, LOCK_OPTIONS, toLockSettings, type WithLockOptions } from '../../locks/lock.options.js';
 import { checkManagerName } from './inject-lock-manager.decorator.js';
 
-/** Options of `@WithLock`. Without them, the lock uses the `defaults` of the module. */
-export interface WithLockDecoratorOptions extends Omit<WithLockOptions, 'signal' | 'once'>, JobOptions {
+/**
+ * Options of `@WithLock`. Without them, the lock uses the `defaults` of the module.
+ * @typeParam A the arguments that `reuse` takes
+ * @typeParam I the class of the instance, if `reuse` declares it
+ * @typeParam R the result of `reuse`
+ */
+export interface WithLockDecoratorOptions<A extends any[] = any[], I = any, R = any>
+  extends Omit<WithLockOptions, 'signal' | 'once' | 'reuse'>, JobOptions {
+  /**
+   * Reads the result of the work from where your application keeps it, such as a table or a cache. If that is neither
+   * null nor undefined, the call returns it, and the method doesn't run. So of many calls that miss a result, one
+   * does the work. Without a `wait` here or in `defaults`, the others wait for twice the `ttl`. Default: the work always runs.
+   *
+   * It runs several times for one call. So it and the work must bypass each cache of the request: with MikroORM, read
+   * with `em.fork().findOne(…)`, and not with `em.findOne(…)`. It gets the arguments of the call, and the
+   * instance as `this`. A reused result also skips the decorators below `@WithLock`.
+   *
+   * ```ts
+   * reuse(this: TokensService, id: string) { return this.findValid(id); }
+   * ```
+   */
+  readonly reuse?: (this: I, ...args: A) => PromiseLike<R | null | undefined> | R | null | undefined;
   /**
    * The name of the work under this key: a template such as `'{0.id}'`, or a function that gets the arguments of the
    * call, and the instance as `this`. Work that is done doesn't run again: the method doesn't run, and the call resolves
@@ -30,10 +50,11 @@ export interface WithLockDecoratorOptions extends Omit<WithLockOptions, 'signal'
 
 const METHOD_OPTIONS = {
   ...JOB_OPTIONS,
+  reuse: (value) => (value === undefined ? undefined : checkReuse(value)),
   streamTimeout: (value = '5m') => toMs('streamTimeout', value, 1),
   manager: (value) => (value === undefined ? undefined : checkManagerName(value)),
-} satisfies OptionParsers<Omit<WithLockDecoratorOptions, keyof WithLockOptions>>;
-const KNOWN = [...LOCK_OPTIONS.filter((name) => name !== 'signal'), ...Object.keys(METHOD_OPTIONS)];
+} satisfies OptionParsers<Omit<WithLockDecoratorOptions, Exclude<keyof WithLockOptions, 'reuse'>>>;
+const KNOWN = [...LOCK_OPTIONS.filter((name) => name !== 'signal' && name !== 'reuse'), ...Object.keys(METHOD_OPTIONS)];
 
 /** The checked options that only the decorator has, with durations in ms. */
 export type MethodSettings = Parsed<typeof METHOD_OPTIONS>;
@@ -52,7 +73,8 @@ export function splitOptions(options: WithLockDecoratorOptions): [MethodSettings
   // Each call checks the name that a function returns. Here, any valid name stands for it.
   const work = once === undefined ? {} : { once: typeof once === 'function' ? 'work' : once };
   // The module can supply `rememberFor`, so only the start of the application tells whether it is missing.
-  toLockSettings({ ...lockOptions, ...work, rememberFor: options.rememberFor ?? 1 }, undefined, KNOWN);
+  const reuse = settings.reuse && { reuse: settings.reuse };
+  toLockSettings({ ...lockOptions, ...work, ...reuse, rememberFor: options.rememberFor ?? 1 }, undefined, KNOWN);
   // With the `wait` of the module, the instances would run the method in turn.
   return [settings, settings.onBusy === 'skip' ? { ...lockOptions, wait: options.wait ?? 0 } : lockOptions];
 }

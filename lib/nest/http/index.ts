@@ -4,12 +4,20 @@ import { toEventStreamError } from '../errors/application-filters.js';
 import type { Feature } from '../feature.js';
 import { hasControllerMethod, type InstanceWrapper } from '../internals/container.js';
 import { isServerSentEvents, withOwnMetadata } from '../internals/handler-metadata.js';
-import { handlerOf, isOverridden, lockedMethodsOf, oncePerMethod, type MethodName } from '../locked-method.js';
+import {
+  handlerOf,
+  isOverridden,
+  lockedMethodsOf,
+  misuse,
+  oncePerMethod,
+  type LockedMethod,
+  type MethodName,
+} from '../locked-method.js';
 import { watchInterceptors } from './interceptor-chain.js';
 import { patchEventStreams } from './internals/event-streams.js';
 import { changeRoutes, type ArgumentFactory } from './internals/locked-routes.js';
 import { requirements } from './internals/requirements.js';
-import { isRouteHandler } from './internals/route-parameters.js';
+import { isRouteHandler, readRouteParameters } from './internals/route-parameters.js';
 import { responseArgumentOf } from './response-argument.js';
 import { refuseContractRoute } from './returned-handlers.js';
 import { callerWithoutRequest, RouteCaller } from './route-caller.js';
@@ -23,6 +31,7 @@ export const routes: Feature = {
   },
   checkMethod(method, classPrototype) {
     if (!isOverridden(method, classPrototype)) refuseContractRoute(method);
+    if (method.reuse) refuseUnsentResult(method);
   },
   requirements,
   observe(modules) {
@@ -36,6 +45,14 @@ export const routes: Feature = {
     return response ? new RouteCaller(response, { args, keyArgs }) : callerWithoutRequest({ args, keyArgs });
   },
 };
+
+/** @throws LockOptionsError if Nest doesn't send the result of the handler, so that a reused one would reach no client */
+function refuseUnsentResult(method: LockedMethod): void {
+  if (!readRouteParameters(method.prototype.constructor as Type, method.name).isSentByHandler) return;
+  const remedy =
+    'with @Res() or @Next(), a reused result would reach no client; move the work with `reuse` to a method that it calls.';
+  throw misuse(method, remedy);
+}
 
 /** Makes Nest pass the response to route handlers with `@WithLock`. */
 function prepareRoutes(controller: Type): void {

@@ -55,6 +55,8 @@ export class InterceptedCall extends Keeper {
       throw error;
     } finally {
       chain.callEnded(this);
+      // With `reuse`, a call can have had its lock without any work, of which the interceptors could commit something.
+      if (!granted) void this.end(false);
     }
   }
 

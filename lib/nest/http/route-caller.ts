@@ -62,11 +62,13 @@ class RouteHooks implements LockHooks {
   }
 
   /** Lets the call wait only for as long as its client does. */
-  #withClient({ manager }: MethodCall, request: LockRequest): LockRequest {
+  #withClient({ manager, method }: MethodCall, request: LockRequest): LockRequest {
     const { options } = request;
     // A request that can't wait, because it has its answer, still gets a free key.
     if (this.response.clientState === 'dismissed') return { ...request, options: { ...options, wait: 0 } };
-    if (toMs('wait', options.wait ?? manager.defaults?.wait ?? 0) === 0) return request;
+    const wait = options.wait ?? manager.defaults?.wait;
+    const waits = wait === undefined ? method.reuse !== undefined : toMs('wait', wait) > 0;
+    if (!waits) return request;
     const controller = request.controller ?? new AbortController();
     const { onMustWait, stop } = this.response.watchWait(controller);
     this.#stopWatch = stop;

@@ -29,6 +29,9 @@ function findConflict(method: LockedMethod): string | undefined {
   if (option !== undefined && (isScheduled || oncePerTick)) {
     return `a scheduled job has one holder; move the work that needs ${option} to a method that it calls.`;
   }
+  if (method.reuse && (isScheduled || oncePerTick)) {
+    return 'a scheduled job has no result to reuse; move the work with `reuse` to a method that it calls.';
+  }
   return undefined;
 }
 

@@ -16,6 +16,8 @@ export interface PlannedCall {
   readonly atMs: number;
   readonly workMs: number;
   readonly options: LockOptions;
+  /** Whether it has `reuse`, which needs a round trip to see whether any work has ended. */
+  readonly reuses?: boolean;
   /** When its caller gives up. */
   readonly abortsAtMs?: number;
 }
@@ -47,15 +49,23 @@ export async function playArrivals(
   });
   if (freeze) timeline.schedule(freeze.atMs, () => instances[0]!.process.pause(freeze.forMs));
   const outcomes: CallOutcome[] = calls.map((call) => ({ ...call }));
+  let result: string | undefined;
   for (const outcome of outcomes) {
     const { process, locks } = instances[outcome.instance]!;
     const caller = new AbortController();
-    const work = (): Promise<void> | undefined => {
+    const sleep = (ms: number): Promise<void> => new Promise((resolve) => process.timers.start(resolve, ms));
+    const work = async (): Promise<string> => {
       outcome.startedAtMs = timeline.nowMs;
-      return outcome.workMs > 0 ? new Promise((resolve) => process.timers.start(resolve, outcome.workMs)) : undefined;
+      if (outcome.workMs > 0) await sleep(outcome.workMs);
+      return (result = 'saved');
+    };
+    const reuse = async (): Promise<string | undefined> => {
+      const found = result;
+      await sleep(ROUND_TRIP_MS);
+      return found;
     };
     const call = async (): Promise<void> => {
-      const options = { ...outcome.options, signal: caller.signal };
+      const options = { ...outcome.options, ...(outcome.reuses && { reuse }), signal: caller.signal };
       await locks.withLock('key', options, work).catch((error: unknown) => (outcome.error = error));
       outcome.endedAtMs = timeline.nowMs;
     };

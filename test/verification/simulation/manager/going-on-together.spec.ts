@@ -41,6 +41,16 @@ describe('Calls that wait for one piece of work, in simulated time', () => {
     expect(roundTripsUntil('endedAtMs', outcomes)).toBeLessThanOrEqual(1);
   });
 
+  it.each([1, 3])(
+    'reuse its result within ten round trips, as 500 calls on two instances and %i nodes',
+    async (nodes) => {
+      const calls = behindHolder({}, 500, 2, {}).map((call) => ({ ...call, reuses: true }));
+      const outcomes = await playArrivals(calls, { nodes });
+      expect(outcomes.filter(({ startedAtMs, error }) => startedAtMs ?? error)).toEqual([outcomes[0]]);
+      expect(roundTripsUntil('endedAtMs', outcomes)).toBeLessThanOrEqual(10);
+    },
+  );
+
   it.each([1, 3])('enter together as readers whose work ends at once, on %i nodes', async (nodes) => {
     const outcomes = await playArrivals(behindHolder({}, 500, 2, { mode: 'shared', wait: '30s' }), { nodes });
     expect(roundTripsUntil('startedAtMs', outcomes)).toBeLessThanOrEqual(5);
