@@ -3,6 +3,7 @@ import { toMs } from '../../common/duration.js';
 import { LockBusyError, LockShutdownError } from '../../common/errors.js';
 import { toKeys } from '../../common/lock-key.js';
 import { systemRuntime } from '../../common/runtime.js';
+import type { Keys } from '../../locks/acquiring/acquirer.js';
 import { HeldLock } from '../../locks/holding/held-lock.js';
 import type { Lock } from '../../locks/lock.js';
 import type { LockSettings } from '../../locks/lock.options.js';
@@ -13,12 +14,14 @@ import { isOverridden, type LockedMethod } from '../locked-method.js';
 import { HandlerUnit, type Traits } from '../calls/handler-unit.js';
 import { QueueJobOrder } from './queue-job-order.js';
 import type { Caller, LockRequest, MethodCall } from '../calls/method-call.js';
-import { canFollow, canPostpone, hasLimitedStarts, postpone, type QueueJob } from './postponement.js';
+import { canFollow, canPostpone, hasLimitedStarts, isRateLimited, postpone, type QueueJob } from './postponement.js';
+import { PostponementLog } from './postponement-log.js';
 import { PostponedQueueJobs } from './postponed-queue-jobs.js';
 import { failQueueJob, hasQueueJob, isRefusal, type Refusal } from './queue-call.js';
 import { findQueueJob } from './queue-job-unit.js';
 
 const postponedQueueJobs = new WeakMap<LockManager, PostponedQueueJobs>();
+const postponementLogs = new WeakMap<LockManager, PostponementLog>();
 const ordersOfWorkers = new WeakMap<object, QueueJobOrder>();
 
 /** Chooses for one call of `process` of a BullMQ processor. */
@@ -28,7 +31,7 @@ export function processorCallerOf(method: LockedMethod, instance: object, job: u
     if (onBusy === 'postpone') return new PostponingCaller(job);
     // A method that overrides this one may have done a part of the work, which a default must not repeat.
     if (onBusy === undefined && !hasLimitedStarts(job) && !isOverridden(method, Object.getPrototypeOf(instance)))
-      return new PostponingCaller(job);
+      return new PostponingCaller(job, isRateLimited(job));
   }
   const isFromWorker = findQueueJob() !== undefined || typeof (job as QueueJob | undefined)?.token === 'string';
   if (isFromWorker) return waitingCaller;
@@ -70,13 +73,16 @@ function callProcessor(call: MethodCall, traits?: Traits): unknown {
  */
 class PostponingCaller implements Caller {
   readonly hasQueueJob = hasQueueJob;
-  readonly adjust = withoutDefaultWait;
   /** Set if this call has given the job a place in an order. */
   #order: QueueJobOrder | undefined;
   /** On the monotonic clock. */
   #minHoldEndsAt = 0;
 
-  constructor(private readonly job: QueueJob) {}
+  /** @param waitsByDefault whether a job without a `wait` is postponed only when it has reached the limit of that wait */
+  constructor(
+    private readonly job: QueueJob,
+    private readonly waitsByDefault = false,
+  ) {}
 
   call(call: MethodCall): unknown {
     return call.method.returnsObservable ? callDirectly(call) : this.#callInOrder(call);
@@ -85,11 +91,16 @@ class PostponingCaller implements Caller {
   beforeLock(call: MethodCall, keys: string | readonly string[]): Promise<never> | undefined {
     const order = findOrder(call, this.job);
     if (!order || order.isInWorker(this.job)) return undefined;
-    const { slots = 1, wait = 0, ttl } = call.method.options;
+    const { slots = 1, wait, ttl } = call.method.options;
     const ttlMs = ttl === undefined ? call.manager.context.defaults.ttlMs : toMs('ttl', ttl);
     this.#order = order;
-    const isAdmitted = order.admit(this.job, { keys: toKeys(keys), slots, ttlMs, waits: toMs('wait', wait) > 0 });
-    return isAdmitted ? undefined : this.#holdBack(call, order);
+    const waits = wait === undefined ? this.waitsByDefault : toMs('wait', wait) > 0;
+    const lock = { keys: toKeys(keys), slots, ttlMs, waits };
+    return order.admit(this.job, lock) ? undefined : this.#holdBack(call, order, lock.keys);
+  }
+
+  adjust(call: MethodCall, request: LockRequest): LockRequest {
+    return this.waitsByDefault ? request : withoutDefaultWait(call, request);
   }
 
   async onRefused(call: MethodCall, error: unknown): Promise<void> {
@@ -121,9 +132,10 @@ class PostponingCaller implements Caller {
   }
 
   /** Postpones a job that has come before its turn, and rejects as `#postpone` does. */
-  async #holdBack(call: MethodCall, order: QueueJobOrder): Promise<never> {
-    logger.debug(`Postponed a job of ${call.instanceName}, because an earlier job waits for the same key.`);
-    const postponed = await postpone(this.job);
+  async #holdBack({ manager }: MethodCall, order: QueueJobOrder, keys: Keys): Promise<never> {
+    const reason = `An earlier job waits for the lock ${keys.map((key) => JSON.stringify(key)).join(' or ')}.`;
+    postponementLogOf(manager).report(this.job, keys[0], reason);
+    const postponed = await postpone(this.job, order.positionOf(this.job));
     order.onHeldBack(this.job, postponed.delayMs);
     throw postponed;
   }
@@ -142,10 +154,14 @@ class PostponingCaller implements Caller {
   }
 
   /** Rejects with the error by which the worker learns that the job is back in its queue. */
-  async #postpone({ instanceName, manager }: MethodCall, error: Refusal, slots = 1): Promise<never> {
+  async #postpone({ manager }: MethodCall, error: Refusal, slots = 1): Promise<never> {
     const { job } = this;
     const isBusy = error instanceof LockBusyError;
-    logger.debug(`Postponed a job of ${instanceName}. ${isBusy ? error.situation : error.fullMessage}`);
+    postponementLogOf(manager).report(
+      job,
+      isBusy ? error.key : undefined,
+      isBusy ? error.situation : error.fullMessage,
+    );
     const postponed = await postpone(job);
     if (this.#order) this.#order.onRefused(job, postponed.delayMs, isBusy ? { key: error.key, slots } : undefined);
     else if (isBusy && manager instanceof LockManager)
@@ -156,6 +172,10 @@ class PostponingCaller implements Caller {
 
 function postponedQueueJobsOf(manager: LockManager): PostponedQueueJobs {
   return postponedQueueJobs.getOrInsertComputed(manager, () => new PostponedQueueJobs(manager));
+}
+
+function postponementLogOf(manager: LockManager): PostponementLog {
+  return postponementLogs.getOrInsertComputed(manager, () => new PostponementLog());
 }
 
 /** Readers don't exclude each other, so they have no order. */

@@ -17,7 +17,11 @@ export interface QueueJob {
   readonly attemptsMade: number;
   /** The worker that has the job. */
   readonly queue?: WithQueueJobClass & {
-    readonly opts?: { readonly maxStartedAttempts?: number; readonly maxStalledCount?: number };
+    readonly opts?: {
+      readonly maxStartedAttempts?: number;
+      readonly maxStalledCount?: number;
+      readonly limiter?: object;
+    };
     on?(event: 'active', listener: (job: QueueJob) => void): unknown;
   };
   moveToDelayed(timestamp: number, token: string): Promise<void>;
@@ -32,7 +36,8 @@ interface QueueJobClass {
   fromId?(queue: unknown, id: string | undefined): Promise<QueueJob | undefined>;
 }
 
-const POSTPONE_BACKOFF = new Backoff(500, 30_000);
+export const LONGEST_DELAY_MS = 30_000;
+const POSTPONE_BACKOFF = new Backoff(500, LONGEST_DELAY_MS);
 
 /** A worker recognizes this error by its name, or in BullMQ 5.0 by its message, and then neither fails nor completes the job. */
 export class PostponedError extends Error {
@@ -56,6 +61,20 @@ export function canPostpone(job: unknown): job is QueueJob {
 /** BullMQ counts a postponed start too, and fails a job for good that has too many. */
 export function hasLimitedStarts(job: QueueJob): boolean {
   return Boolean(job.queue?.opts?.maxStartedAttempts);
+}
+
+/** Each start uses up a part of the `limiter` of the worker, also if the job is then postponed. */
+export function isRateLimited(job: QueueJob): boolean {
+  return Boolean(job.queue?.opts?.limiter);
+}
+
+/** The lowest number comes first, and a job without a priority has 0. */
+export function priorityOf(job: QueueJob): number {
+  return job.priority ?? job.opts?.priority ?? 0;
+}
+
+export function describeQueueJob({ id, queueName }: QueueJob): string {
+  return `the job ${JSON.stringify(id)} of the queue ${JSON.stringify(queueName)}`;
 }
 
 /** False for the job of a test, which has no queue that could say what has become of it. */
@@ -85,14 +104,18 @@ export async function isActive(job: QueueJob): Promise<boolean> {
 export async function moveToFront(job: QueueJob): Promise<void> {
   // This fails for a job that is due and waits already, and both steps fail for a removed one.
   await job.promote?.().catch(() => undefined);
-  const priority = job.priority ?? job.opts?.priority ?? 0;
-  await job.changePriority?.({ priority, lifo: true }).catch(() => undefined);
+  await job.changePriority?.({ priority: priorityOf(job), lifo: true }).catch(() => undefined);
 }
 
-/** Gives the job back to its queue, and returns the error with which the processor must end. */
-export async function postpone(job: QueueJob): Promise<PostponedError> {
-  const earlierDelays = Math.max(0, job.attemptsStarted - job.attemptsMade - 1);
-  const delayMs = Math.round(POSTPONE_BACKOFF.pauseMs(earlierDelays, systemRuntime.random));
+/**
+ * Gives the job back to its queue, and returns the error with which the processor must end.
+ * @param position its place among the jobs of its key, from 1. The delay grows with it, because a job that comes back
+ *   before its turn is only postponed again, and its turn ends the delay anyway.
+ */
+export async function postpone(job: QueueJob, position = 1): Promise<PostponedError> {
+  const earlierDelays = job.attemptsStarted - job.attemptsMade - 1;
+  const doublings = Math.max(earlierDelays, Math.ceil(Math.log2(position)));
+  const delayMs = Math.round(POSTPONE_BACKOFF.pauseMs(doublings, systemRuntime.random));
   await job.moveToDelayed(Date.now() + delayMs, job.token);
-  return new PostponedError(delayMs, POSTPONE_BACKOFF.pauseMs(earlierDelays));
+  return new PostponedError(delayMs, POSTPONE_BACKOFF.pauseMs(doublings));
 }

@@ -3,7 +3,7 @@ import { msUntil } from '../../common/deadline.js';
 import { pause } from '../../common/promises.js';
 import { systemRuntime } from '../../common/runtime.js';
 import type { Shutdown } from '../../locks/shutdown/shutdown.js';
-import { isActive, isStillQueued, moveToFront, type QueueJob } from './postponement.js';
+import { isActive, isStillQueued, moveToFront, priorityOf, type QueueJob } from './postponement.js';
 import type { PostponedQueueJobs } from './postponed-queue-jobs.js';
 
 /** The pauses between two looks at a promoted job. An idle worker takes it at once, and a busy one may need long. */
@@ -30,7 +30,8 @@ type State =
 
 /** The place of a job in the line of each of its keys. */
 interface Place extends QueueJobLock {
-  /** Rises along each line. All lines have the same order, so jobs with several keys never wait for each other. */
+  /** Lines are sorted by this, and then by `rank`. All have the same order, so jobs with several keys never wait for each other. */
+  readonly priority: number;
   readonly rank: number;
   /** The keys in whose lines it still stands. */
   keys: readonly string[];
@@ -46,8 +47,9 @@ interface Place extends QueueJobLock {
 }
 
 /**
- * Starts the jobs of one worker in the order in which it has received them, for each key. A job that comes before its
- * turn is postponed. Only the first jobs of a line cause requests, so its length costs nothing here.
+ * Starts the jobs of one worker for each key by their priority, and then in the order in which it has received them. A
+ * job that comes before its turn is postponed. Only the first jobs of a line cause requests, so its length costs
+ * nothing here.
  */
 export class QueueJobOrder {
   readonly #places = new Map<string, Place>();
@@ -82,6 +84,13 @@ export class QueueJobOrder {
     place.fetched = undefined;
     place.state = isAdmitted ? 'asking' : 'leaving';
     return isAdmitted;
+  }
+
+  /** Returns the farthest place of the job in one of its lines, from 1. */
+  positionOf(job: QueueJob): number {
+    const place = this.#placeOf(job);
+    if (!place) return 1;
+    return Math.max(1, ...place.keys.map((key) => this.#lines.get(key)!.lastIndexOf(place) + 1));
   }
 
   onGranted(job: QueueJob): void {
@@ -123,17 +132,19 @@ export class QueueJobOrder {
     return place?.job === job ? place : undefined;
   }
 
-  /** A job from another worker is placed by its age, and each other one at the end. */
+  /** Among the jobs of its priority, one from another worker is placed by its age, and each other one at the end. */
   #join(job: QueueJob, lock: QueueJobLock, isFromOtherWorker: boolean): Place {
     const createdAt = job.timestamp ?? 0;
     this.#lastRank = Math.max(this.#lastRank, createdAt);
     const rank = isFromOtherWorker ? createdAt : this.#lastRank;
-    const place: Place = { ...lock, rank, job, state: 'asking', dueAt: 0, joinedAt: systemRuntime.clock.monotonic() };
+    const [priority, joinedAt] = [priorityOf(job), systemRuntime.clock.monotonic()];
+    const place: Place = { ...lock, priority, rank, job, state: 'asking', dueAt: 0, joinedAt };
+    const isAhead = (other: Place): boolean =>
+      other.priority === priority ? !isFromOtherWorker || other.rank < rank : other.priority < priority;
     this.#places.set(identify(job), place);
     for (const key of lock.keys) {
       const line = this.#lines.getOrInsert(key, []);
-      const index = isFromOtherWorker ? line.findLastIndex((other) => other.rank < rank) + 1 : line.length;
-      line.splice(index, 0, place);
+      line.splice(line.findLastIndex(isAhead) + 1, 0, place);
     }
     return place;
   }

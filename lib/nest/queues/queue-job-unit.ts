@@ -2,7 +2,14 @@ import { findUnit } from '../../locks/units/unit.js';
 import { logger } from '../call-logger.js';
 import { mayAwaitQueueJob } from './internals/awaited-queue-jobs.js';
 import { HandlerUnit } from '../calls/handler-unit.js';
-import { canPostpone, hasLimitedStarts, postpone, PostponedError, type QueueJob } from './postponement.js';
+import {
+  canPostpone,
+  describeQueueJob,
+  hasLimitedStarts,
+  postpone,
+  PostponedError,
+  type QueueJob,
+} from './postponement.js';
 
 /** Its calls wait for their keys, because most jobs have only one attempt. When Nest closes a worker, it waits for its jobs. */
 class QueueJobUnit extends HandlerUnit {
@@ -47,8 +54,9 @@ class QueueJobUnit extends HandlerUnit {
     const job = this.#job!;
     // This fails if the processor has moved the job itself.
     const postponed = await postpone(job).catch(() => Promise.reject(error as Error));
-    const name = `the job ${JSON.stringify(job.id)} of the queue ${JSON.stringify(job.queueName)}`;
-    logger.log(`The shutdown has stopped ${name}. It goes back there, and starts again from its beginning.`);
+    logger.log(
+      `The shutdown has stopped ${describeQueueJob(job)}. It goes back there, and starts again from its beginning.`,
+    );
     throw postponed;
   }
 }

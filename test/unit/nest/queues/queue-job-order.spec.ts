@@ -16,11 +16,16 @@ class FakeWorker extends EventEmitter {
   readonly promoted: string[] = [];
   readonly movedToFront: string[] = [];
   readonly active = new Set<string>();
+  readonly priorities = new Map<string, number>();
+  /** The last delay of each job. */
+  readonly delaysMs = new Map<string, number>();
+  readonly opts: { limiter?: object } = {};
   reads = 0;
 }
 
 class FakeJob {
   readonly token = 'token';
+  readonly queueName = 'chats';
   readonly attemptsMade = 0;
   readonly attemptsStarted: number;
   readonly timestamp: number;
@@ -40,7 +45,12 @@ class FakeJob {
     return queue.starts.has(id) ? { attemptsStarted: queue.starts.get(id) } : undefined;
   }
 
-  async moveToDelayed(): Promise<void> {
+  get priority(): number {
+    return this.queue.priorities.get(this.id) ?? 0;
+  }
+
+  async moveToDelayed(time: number): Promise<void> {
+    this.queue.delaysMs.set(this.id, time - Date.now());
     this.queue.active.delete(this.id);
   }
 
@@ -117,6 +127,73 @@ describe('The jobs that one worker receives for a key', () => {
       await finish(id);
     }
     expect(started).toEqual(['1', '2', '3', '4']);
+  });
+
+  it('start by their priority, and in that order among equals', async () => {
+    const { started, worker, advance, receive, finish } = setUp();
+    for (const id of ['1', '2', '3', '4']) worker.priorities.set(id, 100);
+    for (const id of ['5', '6']) worker.priorities.set(id, 1);
+    await receive('1', '2', '3', '4');
+    await receive('5', '6');
+    for (let returned = 0; started.length < 6;) {
+      await finish(started.at(-1)!);
+      for (const count = started.length; started.length === count; await advance(20))
+        if (returned < worker.promoted.length) await receive(worker.promoted[returned++]!);
+    }
+    expect(started).toEqual(['1', '5', '6', '2', '3', '4']);
+  });
+
+  it('get a longer delay the farther back they stand, so that they do not return before their turn', async () => {
+    const { worker, receive } = setUp();
+    await receive(...Array.from({ length: 100 }, (_, index) => String(index + 1)));
+    expect(worker.delaysMs.get('2')).toBeLessThanOrEqual(1000);
+    expect(worker.delaysMs.get('16')).toBeGreaterThanOrEqual(4000);
+    expect(Math.max(...worker.delaysMs.values())).toBeLessThanOrEqual(30_000);
+  });
+
+  it('wait in a worker with a `limiter`, and are postponed only when one holder has kept the key for long', async () => {
+    const { started, worker, advance, receive, finish } = setUp();
+    worker.opts.limiter = { max: 10, duration: 1000 };
+    await receive('1', '2', '3');
+    await finish('1');
+    await advance(60_000);
+    expect([started, worker.delaysMs.size]).toEqual([['1', '2'], 0]);
+    await advance(300_000);
+    expect([...worker.delaysMs.keys()]).toEqual(['3']);
+  });
+
+  it.each([{ onBusy: 'postpone' }, { wait: 0 }])(
+    'are postponed at once despite a `limiter` with %j',
+    async (options) => {
+      const { worker, receive } = setUp(options);
+      worker.opts.limiter = { max: 10, duration: 1000 };
+      await receive('1', '2');
+      expect([...worker.delaysMs.keys()]).toEqual(['2']);
+    },
+  );
+
+  it('cause one line in the log for each burst, with the job and the key', async () => {
+    using debug = jest.spyOn(Logger.prototype, 'debug');
+    const { advance, receive } = setUp();
+    await receive('1');
+    await receive(...Array.from({ length: 40 }, (_, index) => String(index + 2)));
+    await advance(30_000);
+    await receive('2', '3');
+    expect(debug.mock.calls).toEqual([
+      [expect.stringMatching(/^Postponed the job "\d+" of the queue "chats"\..*"chat"/)],
+    ]);
+    await advance(120_000);
+    await receive('2');
+    expect(debug).toHaveBeenCalledTimes(2);
+  });
+
+  it('cause one line in the log for all keys in an outage', async () => {
+    using debug = jest.spyOn(Logger.prototype, 'debug');
+    const { store, keysOfJobs, receive } = setUp();
+    Object.assign(keysOfJobs, { 1: ['a'], 2: ['b'] });
+    store.fail('acquire', 'reject');
+    await receive('1', '2');
+    expect(debug.mock.calls).toEqual([[expect.stringMatching(/job "1".*"a"/)]]);
   });
 
   it('give up their place for a free key after one ttl, because the holder of their other key may await a later job', async () => {
