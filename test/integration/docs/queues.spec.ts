@@ -62,6 +62,44 @@ describe('the queue processor', () => {
     expect(log).toHaveBeenCalledTimes(6);
   });
 
+  it.each([
+    ['`keepLastIfActive`', [0, 40]],
+    ['a plain `deduplication`', [0]],
+  ])('of a sync that gets 40 webhooks with %s sees the changes %j', async (option, expected) => {
+    const { ShopsService } = await snippets.claim('class ShopsService').load<{ ShopsService: Type }>();
+    const seen: number[] = [];
+    const burst = Promise.withResolvers<void>();
+    let changes = 0;
+    @Processor('shops', { concurrency: 5 })
+    class ShopsProcessor extends WorkerHost {
+      @WithLock('shop:{0.data.shop}')
+      async process(_job: unknown): Promise<void> {
+        seen.push(changes);
+        await burst.promise;
+      }
+    }
+    const { imports } = await startQueue('shops', afterwards);
+    const module = await Test.createTestingModule({
+      imports: [...imports, LockingTestingModule.forRoot()],
+      providers: [ShopsService, ShopsProcessor],
+    }).compile();
+    afterwards(() => module.close());
+    module.useLogger(false);
+    await module.init();
+    const queue = module.get<Queue>(getQueueToken('shops'));
+    const onWebhook = (shop: string): Promise<unknown> =>
+      option.includes('plain')
+        ? queue.add('sync', { shop }, { deduplication: { id: shop } })
+        : module.get(ShopsService).onWebhook(shop);
+
+    await onWebhook('acme');
+    await eventually(() => expect(seen).toEqual([0]));
+    for (; changes < 40; changes++) await onWebhook('acme');
+    burst.resolve();
+    await eventually(async () => expect(await queue.getCompletedCount()).toBe(expected.length));
+    expect([seen, await queue.getJobCountByTypes('waiting', 'active', 'delayed')]).toEqual([expected, 0]);
+  });
+
   it('of a repeating job drops the repeats that are due during a slow run on another instance', async () => {
     const synchronize = jest.fn();
     @Processor('sync')
