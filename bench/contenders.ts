@@ -8,6 +8,7 @@ import {
   openDecoratedOnce,
   openOnPostgres,
   openOtherBuild,
+  openReusing,
   openWithFallback,
 } from './contenders/fenced-lock.js';
 import { INSTANT_OTHER, INSTANT_OWN, INSTANT_PLAIN } from './contenders/instant-socket.js';
@@ -43,6 +44,7 @@ export const ONCE_CONTENDERS: readonly Contender[] = [
 ];
 
 const FAST_POLL_MS = 5;
+const FAST_POLLING_PEERS = MAIN_PEERS.map((peer) => withPolling(peer, FAST_POLL_MS));
 
 /** This package, and others that poll at their default interval. */
 export const POLLING_CONTENDERS: readonly Contender[] = [
@@ -54,7 +56,13 @@ export const POLLING_CONTENDERS: readonly Contender[] = [
 export const HANDOFF_CONTENDERS: readonly Contender[] = [
   { id: 'server queue', open: openServerQueue },
   ...POLLING_CONTENDERS,
-  ...MAIN_PEERS.map((peer) => withPolling(peer, FAST_POLL_MS)),
+  ...FAST_POLLING_PEERS,
+];
+
+export const CACHE_CONTENDERS: readonly Contender[] = [
+  { id: 'fenced-lock: reuse', open: openReusing },
+  ...POLLING_CONTENDERS,
+  ...FAST_POLLING_PEERS,
 ];
 
 function withPolling(peer: Contender, pollMs: number | 'default'): Contender {
@@ -89,6 +97,7 @@ export function findContender(id: string): Contender {
     ...REFUSING_PEERS,
     ...ONCE_CONTENDERS,
     ...HANDOFF_CONTENDERS,
+    ...CACHE_CONTENDERS,
   ];
   const contender = all.find((candidate) => candidate.id === id);
   if (!contender) throw new Error(`there is no contender with the id ${id}`);

@@ -85,6 +85,11 @@ export const SCENARIOS: readonly Scenario[] = [
     run: async (settings) => (await import('./scenarios/hot-key.js')).competeBehindDelay(settings),
   },
   {
+    name: 'cache-miss',
+    nodes: 1,
+    run: async (settings) => (await import('./scenarios/cache-miss.js')).missCacheTogether(settings),
+  },
+  {
     name: 'many-keys',
     nodes: 3,
     server: 'postgres',

@@ -28,6 +28,8 @@ export interface WorkerTasks {
   readonly takeSample: (client: LockClient, workload: KeyWorkload) => Promise<Sample>;
   /** Lets callers compete for their keys, for a time. */
   readonly competeForTime: (client: LockClient, settings: TimedCompetition) => Promise<Competition>;
+  /** Lets callers ask for a cache entry that is missing. */
+  readonly missCache: (client: LockClient, settings: CacheMiss) => Promise<CacheFill>;
 }
 
 type TaskSettings<Task extends keyof WorkerTasks> = Parameters<WorkerTasks[Task]>[1];
@@ -60,6 +62,23 @@ export interface Competition {
   readonly grants: readonly Grant[];
   /** The wait of each call. One that has no lock at the end counts with its wait until then. */
   readonly waitsMs: readonly number[];
+  /** When each of these calls began. */
+  readonly arrivals: readonly number[];
+}
+
+/** Times are in ms on the clock of `machineTime`. */
+export interface CacheMiss {
+  /** The name of the lock and of the entry. */
+  readonly key: string;
+  readonly callers: number;
+  readonly startsAt: number;
+  readonly workMs: number;
+}
+
+export interface CacheFill {
+  /** When the last caller had the entry. */
+  readonly endedAt: number;
+  readonly computations: number;
 }
 
 /** One lock of a caller. Times are in ms on the clock of `machineTime`. */

@@ -1,5 +1,6 @@
 /** A process of a WorkerGroup. Opens contenders and runs tasks with them. Argument: WorkerSettings as JSON. */
 import 'reflect-metadata';
+import { Redis } from 'ioredis';
 import { randomInt } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { machineTime } from '../test/support/processes/machine-time.js';
@@ -15,6 +16,8 @@ import {
 } from './contenders/contender.js';
 import { sampler, type Operation, type Sample, type Sampler } from './measure.js';
 import type {
+  CacheFill,
+  CacheMiss,
   Competition,
   Grant,
   KeyWorkload,
@@ -36,7 +39,7 @@ const OPERATIONS: Record<KeyWorkload['keys'], (client: LockClient) => Operation>
   completed: repeatWork,
 };
 
-const TASKS: WorkerTasks = { takeSample, competeForTime };
+const TASKS: WorkerTasks = { takeSample, competeForTime, missCache };
 
 async function takeSample(client: LockClient, workload: KeyWorkload): Promise<Sample> {
   const take = samplers.get(client) ?? sampler(workload, OPERATIONS[workload.keys](client));
@@ -48,10 +51,12 @@ async function competeForTime(client: LockClient, settings: TimedCompetition): P
   const { keys, callers, arrivals, startsAt, endsAt, holds } = settings;
   const grants: Grant[] = [];
   const waitsMs: number[] = [];
+  const askedAts: number[] = [];
   const lockOnce = async (caller: number): Promise<void> => {
     const grant: Grant = { caller, acquiredAt: 0, releasedAt: 0 };
     const askedAt = machineTime();
     const call = waitsMs.length;
+    askedAts.push(askedAt);
     waitsMs.push(Math.max(0, endsAt - askedAt));
     await client.lock(keys[caller % keys.length]!, async () => {
       grant.acquiredAt = machineTime();
@@ -74,7 +79,29 @@ async function competeForTime(client: LockClient, settings: TimedCompetition): P
       ? Array.from({ length: arrivals }, arriveAtRandom)
       : Array.from({ length: callers }, (_, caller) => runCaller(caller));
   await Promise.race([sleepUntil(endsAt + 1), Promise.all(running)]);
-  return { grants: grants.filter(({ acquiredAt }) => acquiredAt < endsAt), waitsMs };
+  return { grants: grants.filter(({ acquiredAt }) => acquiredAt < endsAt), waitsMs, arrivals: askedAts };
+}
+
+/** The cache is on the first Redis, behind the same network as the locks. */
+let cache: Redis | undefined;
+
+async function missCache(client: LockClient, { key, callers, startsAt, workMs }: CacheMiss): Promise<CacheFill> {
+  const redis = (cache ??= new Redis(options.urls[0]!));
+  let computations = 0;
+  const find = (): Promise<string | null> => redis.get(`cache:${key}`);
+  const fill = async (): Promise<string> => {
+    computations++;
+    await sleep(workMs);
+    await redis.set(`cache:${key}`, 'value');
+    return 'value';
+  };
+  const get = async (): Promise<unknown> => {
+    if (client.lockUnlessFound) return client.lockUnlessFound(key, find, fill);
+    return (await find()) ?? client.lock(key, async () => void ((await find()) ?? (await fill())));
+  };
+  await sleepUntil(startsAt);
+  await Promise.all(Array.from({ length: callers }, get));
+  return { endedAt: machineTime(), computations };
 }
 
 /** The shortest timer, so that the hand-off takes most of the time. */

@@ -36,6 +36,12 @@ export interface LockClient {
   readonly role: Role;
   /** Acquires the key, runs `work` and releases the key. */
   lock(key: string, work?: () => Promise<void>): Promise<void>;
+  /** Only for a package that looks for the result of `work` itself. */
+  readonly lockUnlessFound?: (
+    key: string,
+    find: () => Promise<string | null>,
+    work: () => Promise<string>,
+  ) => Promise<string>;
   readonly close: () => Promise<void>;
 }
 

@@ -89,6 +89,14 @@ export function acquireClient(
 export const openAcquire: OpenClient = async (options) =>
   acquireClient(await startApplication(redisOptions(options)), options);
 
+export const openReusing: OpenClient = async (options) => {
+  const application = await startApplication(redisOptions(options));
+  return {
+    ...acquireClient(application, options, 'nestjs-fenced-lock, reuse'),
+    lockUnlessFound: (key, reuse, work) => application.manager.withLock(key, { reuse }, work),
+  };
+};
+
 export const openOnPostgres: OpenClient = async (options) =>
   acquireClient(await startApplication({ store: postgres(options.urls[0]!) }), options);
 

@@ -62,6 +62,15 @@ export function smallestShareOf(grants: readonly Grant[], processes = PROCESSES)
   return (100 * fewest) / Math.max(1, grants.length);
 }
 
+/** Returns the share of the calls that were still waiting when a call got the key that came a round trip later, in %. */
+export function overtakenShareOf({ arrivals, waitsMs }: Pick<Competition, 'arrivals' | 'waitsMs'>): number {
+  const calls = arrivals.map((askedAt, index) => ({ askedAt, waitedUntil: askedAt + waitsMs[index]! }));
+  // The waits of calls without a lock all end together, apart from rounding.
+  const isOvertaken = (call: (typeof calls)[number]): boolean =>
+    calls.some((other) => other.askedAt > call.askedAt + ROUND_TRIP_MS && other.waitedUntil < call.waitedUntil - 0.001);
+  return (100 * calls.filter(isOvertaken).length) / Math.max(1, calls.length);
+}
+
 async function measure(
   { name, urls, contenders, processes = PROCESSES }: Setup,
   settings: ScenarioSettings,

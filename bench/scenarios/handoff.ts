@@ -14,7 +14,7 @@ const SAMPLE_MS = 800;
 const WARM_UP_MS = 2000;
 const SHORTEST_MS = 50;
 /** The time until an order has reached all processes. */
-const START_DELAY_MS = 30;
+export const START_DELAY_MS = 30;
 
 interface Comparison {
   readonly contenders: readonly Contender[];
@@ -80,7 +80,11 @@ export async function compete(
       result.grants.map((grant) => ({ ...grant, caller: index * callersPerProcess + grant.caller })),
     )
     .sort((a, b) => a.acquiredAt - b.acquiredAt);
-  return { grants, waitsMs: results.flatMap(({ waitsMs }) => waitsMs) };
+  return {
+    grants,
+    waitsMs: results.flatMap((result) => result.waitsMs),
+    arrivals: results.flatMap((result) => result.arrivals),
+  };
 }
 
 export function summarize(name: string, grants: readonly Grant[], durationMs: number): HandoffSample {

@@ -6,6 +6,7 @@ import {
   DISTANT_ROUND_TRIP_MS,
   LONG_WAIT,
   measureBehindNetwork,
+  overtakenShareOf,
   ROUND_TRIP_MS,
   SAMPLE_MS,
   smallestShareOf,
@@ -31,9 +32,10 @@ export async function competeBehindDelay(settings: ScenarioSettings): Promise<Ta
     keys: 1,
     // Peers poll. With one key, that takes so long that the speed of their code doesn't matter.
     warmUpMs: (role) => (role === 'peer' ? 0 : WARM_UP_MS),
-    toFigures: (name, { grants, waitsMs }, durationMs, processes) => ({
+    toFigures: (name, { grants, waitsMs, arrivals }, durationMs, processes) => ({
       perSecond: summarize(name, grants, durationMs).perSecond,
       smallestShare: smallestShareOf(grants, processes),
+      overtaken: overtakenShareOf({ arrivals, waitsMs }),
       longWaitMs: quantile(waitsMs, 0.99),
     }),
     furtherSetups,
@@ -42,10 +44,12 @@ export async function competeBehindDelay(settings: ScenarioSettings): Promise<Ta
     title: 'One key behind a network',
     about:
       `The same callers, for ${SAMPLE_MS / 1000} s. A round trip takes ${ROUND_TRIP_MS} ms, and ${DISTANT_ROUND_TRIP_MS} ms for one process. ` +
-      `An equal share of the grants is ${100 / PROCESSES} %. A call that has no lock at the end counts with its wait until then.`,
+      `An equal share of the grants is ${100 / PROCESSES} %. A call that has no lock at the end counts with its wait until then. ` +
+      'A call is overtaken if another one gets the key first that came at least a round trip later.',
     columns: [
       { key: 'perSecond', head: 'hand-offs/s', digits: 0 },
       { key: 'smallestShare', head: 'smallest share of a process, %', digits: 0 },
+      { key: 'overtaken', head: 'calls overtaken, %', digits: 0 },
       LONG_WAIT,
     ],
     chart: { column: 'perSecond', better: 'higher' },
