@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { Controller, type Type } from '@nestjs/common';
-import { ClientProxyFactory, MessagePattern, Transport } from '@nestjs/microservices';
+import { ClientProxyFactory, MessagePattern, Transport, type ClientProxy } from '@nestjs/microservices';
 import { Test } from '@nestjs/testing';
 import { DistributedLockModule, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
 import { firstValueFrom } from 'rxjs';
@@ -79,7 +79,7 @@ describe.each(Object.entries(BROKERS))('A request that reaches two instances on 
     const client = ClientProxyFactory.create(settings);
     afterwards(async () => {
       mayEnd.resolve();
-      await client.close();
+      await (client as ClientProxy).close();
     });
     // A server can subscribe after `listen` has resolved.
     await eventually(async () => {

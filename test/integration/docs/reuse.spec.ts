@@ -4,7 +4,7 @@ import { Test } from '@nestjs/testing';
 import type { Redis } from 'ioredis';
 import { DistributedLockModule } from 'nestjs-fenced-lock';
 import { once } from 'node:events';
-import { createServer } from 'node:http';
+import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { setTimeout } from 'node:timers/promises';
@@ -42,7 +42,7 @@ describe('The guide to reusing a result, on two instances', () => {
   /** Starts a provider that accepts each refresh token once. Returns the tokens that it receives. */
   async function startProvider(): Promise<string[]> {
     const received: string[] = [];
-    const provider = createServer(async (request, response) => {
+    const answer = async (request: IncomingMessage, response: ServerResponse): Promise<void> => {
       const token = new URLSearchParams(await text(request)).get('refresh_token')!;
       response.statusCode = received.includes(token) ? 400 : 200;
       const number = received.push(token);
@@ -50,7 +50,8 @@ describe('The guide to reusing a result, on two instances', () => {
       response.end(
         JSON.stringify({ access_token: `access ${number}`, refresh_token: `refresh ${number}`, expires_in: 3600 }),
       );
-    });
+    };
+    const provider = createServer((request, response) => void answer(request, response));
     await once(provider.listen(0, '127.0.0.1'), 'listening');
     afterwards(() => provider[Symbol.asyncDispose]());
     process.env.TOKEN_URL = `http://127.0.0.1:${(provider.address() as AddressInfo).port}`;

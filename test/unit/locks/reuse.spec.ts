@@ -2,11 +2,15 @@ import { describe, expect, it, jest } from '@jest/globals';
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { setImmediate } from 'node:timers/promises';
 import { LockBusyError, LockLostError, LockOptionsError, LockShutdownError } from '../../../lib/common/errors.js';
+import { runWithTick } from '../../../lib/jobs/job.js';
 import type { LockDefaults } from '../../../lib/locks/lock.options.js';
 import { LockManager } from '../../../lib/manager/lock-manager.js';
 import { MemoryStore } from '../../../lib/stores/memory.store.js';
 import { FaultyStore } from '../../../lib/testing/faulty-store.js';
 import { ManualRuntime } from '../../../lib/testing/manual-runtime.js';
+import { FakeTransaction } from '../../integration/nest/fake-transaction.js';
+import { provided } from '../../support/locks/provided-transaction.js';
+import { DAILY, DAY, T } from '../jobs/record-fixtures.js';
 
 function setUp(defaults: LockDefaults = {}) {
   const runtime = new ManualRuntime();
@@ -150,6 +154,33 @@ describe('A call with `reuse`', () => {
       .catch((error: unknown) => error);
     expect(outcome).toEqual(found ?? expect.any(LockLostError));
     expect(callback).not.toHaveBeenCalled();
+  });
+
+  it('waits for the commit of a transaction that saves the result', async () => {
+    const { locks } = setUp();
+    const tx = new FakeTransaction();
+    let committed: string | undefined;
+    const save = jest.fn(() => tx.query('UPDATE tokens SET value = 1').then(work));
+    const call = (): Promise<string> => locks.withLock('a', { reuse: () => committed }, save);
+    const saved = Promise.withResolvers<string>();
+    const transaction = provided(tx, async () => {
+      saved.resolve(await call());
+      committed = await setImmediate('committed');
+    });
+    await saved.promise;
+    expect(await Promise.all([call(), call(), transaction])).toEqual(['committed', 'committed', undefined]);
+    expect(save).toHaveBeenCalledTimes(1);
+  });
+
+  it('gets its result on each instance inside of a scheduled method', async () => {
+    const { locks, other } = setUp();
+    let saved: string | undefined;
+    const tick = { time: T, nextTime: T + DAY, schedule: DAILY, caller: 'report' };
+    const call = (manager: LockManager): Promise<string> =>
+      runWithTick(tick, () =>
+        manager.withLock('a', { reuse: () => saved }, async () => (saved = await setImmediate('new'))),
+      );
+    expect(await Promise.all([call(locks), call(other)])).toEqual(['new', 'new']);
   });
 
   it('stops waiting when its caller gives up', async () => {

@@ -65,6 +65,13 @@ describe('A call in a transaction that reads from a snapshot', () => {
     await expect(call({}, () => Promise.try(read).catch(onError))).rejects.toThrow(LockOptionsError);
   });
 
+  it('is refused before its work if `reuse` has missed the result in that snapshot', async () => {
+    const { call, read } = start();
+    const work = jest.fn();
+    await expect(call({ reuse: () => read().then(() => null) }, work)).rejects.toThrow(REFUSAL);
+    expect(work).not.toHaveBeenCalled();
+  });
+
   it('is refused also if its transaction has kept the key of an earlier call', async () => {
     const { call } = start();
     await call({ allowOldSnapshot: true });
