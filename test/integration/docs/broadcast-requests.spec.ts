@@ -1,6 +1,12 @@
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { Controller, type Type } from '@nestjs/common';
-import { ClientProxyFactory, MessagePattern, Transport, type ClientProxy } from '@nestjs/microservices';
+import {
+  ClientProxyFactory,
+  MessagePattern,
+  Transport,
+  type ClientOptions,
+  type ClientProxy,
+} from '@nestjs/microservices';
 import { Test } from '@nestjs/testing';
 import { DistributedLockModule, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
 import { firstValueFrom } from 'rxjs';
@@ -76,10 +82,10 @@ describe.each(Object.entries(BROKERS))('A request that reaches two instances on 
       await app.listen();
       module.get(LockManager).on('waiting', waiting);
     }
-    const client = ClientProxyFactory.create(settings);
+    const client: ClientProxy = ClientProxyFactory.create(settings as ClientOptions);
     afterwards(async () => {
       mayEnd.resolve();
-      await (client as ClientProxy).close();
+      await client.close();
     });
     // A server can subscribe after `listen` has resolved.
     await eventually(async () => {
