@@ -2,7 +2,6 @@ import type { JobSchedule } from '../job.js';
 import { latestTime } from '../schedule/scheduled-times.js';
 import {
   currentScheduleOf,
-  MOST_REQUESTS,
   MOST_RANGE_RETRIES,
   nextStamp,
   scheduleIdOf,
@@ -16,7 +15,7 @@ import { contains, spanAt, subtract, within, type Span } from './span.js';
 import { isNotDone, type OutcomeSpan } from './outcomes.js';
 import { findNotDoneSpans, findOutcomes } from './past-runs.js';
 import { merge } from './record-merge.js';
-import { findDisplacedRequest, findRequest, findRequests, requested, requestStarted } from './requested-runs.js';
+import { findRequest, findRequests, requested, requestStarted, withRoomFor } from './requested-runs.js';
 import type { TimeEntry } from './time-entry.js';
 
 /*
@@ -165,16 +164,4 @@ export function delayedRunEnded(
   const between = { first: timeAfter(retry.delayedUntil!), last: at };
   const passesOpenTimes = between.first <= at && within(findNotDoneSpans(record), between).length > 0;
   return next > now || passesOpenTimes ? record : withRangeRetry(record, { ...retry, delayedUntil: next }, now);
-}
-
-/** Moves open requests to the end of the list, because the runs of a range retry would push their failures out of the record. */
-function withRoomFor(record: JobRecord, time: number, now: number): JobRecord {
-  let current = record;
-  for (let moves = 0; moves < MOST_REQUESTS; moves++) {
-    const displaced = findDisplacedRequest(current, time);
-    if (!displaced) break;
-    const requestedAt = current.requests!.at(-1)!.requestedAt + 1;
-    current = merge(current, [{ requests: [{ ...displaced, requestedAt }] }], now);
-  }
-  return current;
 }

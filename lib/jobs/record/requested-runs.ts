@@ -87,6 +87,18 @@ export function findDisplacedRequest(record: JobRecord, time: number): Requested
   return isFull && isOpenRequest(oldest!) && !isFailedExtraRun(record, oldest!) ? oldest : undefined;
 }
 
+/** Moves open requests to the end of the list, so that a request for this time pushes out a closed one, if there is any. */
+export function withRoomFor(record: JobRecord, time: number, now: number): JobRecord {
+  let current = record;
+  for (let moves = 0; moves < MOST_REQUESTS; moves++) {
+    const displaced = findDisplacedRequest(current, time);
+    if (!displaced) break;
+    const requestedAt = current.requests!.at(-1)!.requestedAt + 1;
+    current = withRequest(current, { ...displaced, requestedAt }, now);
+  }
+  return current;
+}
+
 function withRequest(record: JobRecord, request: RequestedRun, now: number): JobRecord {
   return merge(record, [{ requests: [request] }], now);
 }

@@ -9,7 +9,6 @@ import type { Lock } from '../../locks/lock.js';
 import type { LockSettings } from '../../locks/lock.options.js';
 import { LockManager } from '../../manager/lock-manager.js';
 import { callDirectly } from '../calls/direct-call.js';
-import { logger } from '../call-logger.js';
 import { isOverridden, type LockedMethod } from '../locked-method.js';
 import { HandlerUnit, type Traits } from '../calls/handler-unit.js';
 import { QueueJobOrder } from './queue-job-order.js';

@@ -252,3 +252,18 @@ describe('A dashboard', () => {
     }
   });
 });
+
+it('The dashboard works on Fastify without middleware', async () => {
+  const imports = [
+    DistributedLockModule.forRoot({ store: new MemoryStore() }),
+    LockDashboardModule.forRoot({ path: '/locks', allowUnguarded: true }),
+  ];
+  const module = await Test.createTestingModule({ imports }).compile();
+  const app = module.createNestApplication(new FastifyAdapter({ skipMiddie: true } as never), { logger: false });
+  try {
+    await app.listen(0, '127.0.0.1');
+    expect((await fetch(`${await app.getUrl()}/locks`)).status).toBe(200);
+  } finally {
+    await app.close();
+  }
+});

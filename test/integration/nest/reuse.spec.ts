@@ -151,6 +151,9 @@ export class Types {
     return 1;
   }
 
+  @WithLock('a', JSON.parse('{}'))
+  async optionsOfAnyType(): Promise<void> {}
+
   otherResultOfCallback(locks: LockManager): Promise<unknown> {
     // @ts-expect-error The result of `reuse` is no number.
     return locks.withLock('a', { reuse: () => 'text' }, () => 1);

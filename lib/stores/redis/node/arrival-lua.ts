@@ -6,6 +6,8 @@ import type { QueuePlace } from './lock-node.js';
  * the queue, and copy it to a lock that they reserve.
  */
 
+/** A wait counts as equal to another up to this factor, because a call can have used some of it before it joins. */
+export const SAME_WAIT = 1.25;
 /** Stands for an endless wait, so that a deadline stays an exact number in Lua. */
 const LONGEST_WAIT_MS = 1e12;
 
@@ -33,23 +35,23 @@ export const withoutStamp = (name: string): string => `${name} and (string.gsub(
 /**
  * Adds the stamp to `name`, and moves `place` in `list`. Needs `now`, and `replaced`, the entry of the previous owner.
  *
- * An entry passes another one only if it came first, and does not give up later. With the arrival alone, a backlog
- * would use up the short wait of another call. Nobody passes an entry without a stamp, which could otherwise wait forever.
+ * An entry passes another one only if it came first, and its wait is not longer. Otherwise, a backlog would use up the
+ * short wait of another call. Nobody passes an entry without a stamp, which could otherwise wait forever.
  */
 export const SORT_BY_ARRIVAL = `
         local function stampOf(entry)
           local cameAt, endsAt = string.match(entry or '', '/@(%d+)%+(%d+)/')
-          if cameAt then return tonumber(cameAt), tonumber(endsAt) end
+          if cameAt then return tonumber(cameAt), endsAt - cameAt end
         end
         local waited, wait = string.match(times, '(%d+),(%d+)')
         -- A slow request makes an arrival seem later, so the earliest one of a call is the most exact.
         local arrival = math.min(now - waited, side == '=' and stampOf(replaced) or now)
-        local deadline = arrival + wait
-        name = owner .. string.format('/@%.0f+%.0f', arrival, deadline)
+        wait = tonumber(wait)
+        name = owner .. string.format('/@%.0f+%.0f', arrival, arrival + wait)
         while true do
-          local before, beforeEnds = stampOf(list[place - 1])
-          local after, afterEnds = stampOf(list[place])
-          if before and arrival < before and deadline <= beforeEnds then place = place - 1
-          elseif after and after < arrival and afterEnds <= deadline then place = place + 1
+          local before, waitBefore = stampOf(list[place - 1])
+          local after, waitAfter = stampOf(list[place])
+          if before and arrival < before and wait <= waitBefore * ${SAME_WAIT} then place = place - 1
+          elseif after and after < arrival and waitAfter <= wait * ${SAME_WAIT} then place = place + 1
           else break end
         end`;

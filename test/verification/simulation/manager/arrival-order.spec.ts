@@ -63,6 +63,12 @@ describe('The order of waiting calls on one Redis, in simulated time', () => {
     expect(control.at(-1)!.error).toMatchObject({ name: 'LockBusyError' });
   });
 
+  it('gives a short wait its turn beside an overloaded instance, whose oldest call is always about to give up', async () => {
+    const overload = calls(600, { wait: '3s' }, (number) => [0, 1 + 10 * number]);
+    const outcomes = await playArrivals([...overload, ...calls(1, { wait: '1s' }, () => [1, 5000])]);
+    expect(outcomes.at(-1)!.startedAtMs).toBeLessThan(5000 + 15 * ROUND_TRIP_MS);
+  });
+
   it('lets no later call with a short wait pass a long one', async () => {
     const stream = calls(150, { wait: '2s' }, (number) => [number % 3, 1 + 30 * number]);
     const outcomes = await playArrivals([...stream, ...calls(1, { wait: '5m' }, () => [3, 1000])]);

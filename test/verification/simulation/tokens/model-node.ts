@@ -1,3 +1,4 @@
+import { SAME_WAIT } from '../../../../lib/stores/redis/node/arrival-lua.js';
 import { hash } from 'node:crypto';
 import { WAITING_WRITER_MS } from '../../../../lib/stores/lock-store.js';
 import { managerOf } from '../../../../lib/stores/support/owner.js';
@@ -244,7 +245,7 @@ export class ModelNode {
 
   /** Whether an entry goes before its neighbor in the queue. */
   protected passes(this: void, one: Stamp, other: Stamp): boolean {
-    return one.arrival < other.arrival && one.deadline <= other.deadline;
+    return one.arrival < other.arrival && one.deadline - one.arrival <= (other.deadline - other.arrival) * SAME_WAIT;
   }
 
   /** A fence is kept until the clock has passed its token by the retention. */

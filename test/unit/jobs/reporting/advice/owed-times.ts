@@ -81,6 +81,19 @@ export function owedTimes(): void {
       expect(work.done).toEqual(['0', '-20']);
     });
 
+    it('without any advice if only some of the requests have run', async () => {
+      work.durationMs = 10_000;
+      const instance = await start(cronJob(RARE));
+      await passUntil(15_000);
+      const request = (count: number) => world.operator.retryJob(NAME, { at: minutes(-20 * count) });
+      for (let count = 1; count <= 10; count++) await request(count);
+      while (work.done.length < 4) await pass(1000);
+      expect(await request(11)).toBe(true);
+      await pass(200_000);
+      await expectEnd(instance);
+      expect(work.done).toHaveLength(12);
+    });
+
     it('after the oldest of too many requests has run', async () => {
       const instance = await start(cronJob(RARE));
       await passUntil(5000);
