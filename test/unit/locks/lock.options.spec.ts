@@ -47,6 +47,7 @@ describe('toLockSettings', () => {
       ttlMs: 10_000,
       autoRenew: false,
       waitMs: 5000,
+      hasWait: true,
       hasOwnWait: true,
       maxWaiting: 10,
       minHoldMs: 60_000,
