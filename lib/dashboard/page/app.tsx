@@ -182,6 +182,7 @@ function useLossAnnouncements(
 }
 
 function describeLoss(hold: PastHold): string {
-  if (hold.end === 'unknown') return `The lock ${hold.key} of ${formatProcess(hold)} ${formatLossReason(hold)}.`;
+  if (hold.end === 'unknown')
+    return `The lock ${hold.key} of ${formatProcess(hold)} has ended: ${formatLossReason(hold)}.`;
   return `${formatProcess(hold)} has lost the lock ${hold.key}: ${formatLossReason(hold)}.`;
 }

@@ -71,7 +71,7 @@ export function formatEnd({ end, reason }: Pick<PastHold, 'end' | 'reason'>): st
 /** Says why a lock was lost, for a text that already calls it lost. */
 export function formatLossReason({ end, reason }: Pick<PastHold, 'end' | 'reason'>): string {
   if (end === 'expired') return LOSS_REASONS.expired;
-  if (end === 'unknown') return 'may have been lost in an outage of the store';
+  if (end === 'unknown') return 'it may have been lost in an outage of the store';
   return reason ? LOSS_REASONS[reason] : 'the reason is unknown';
 }
 

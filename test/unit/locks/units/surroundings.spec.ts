@@ -1,4 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
+import { Logger } from '@nestjs/common';
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { LockBusyError, WithLock, type WithLockDecoratorOptions, type WithLockOptions } from 'nestjs-fenced-lock';
 import { withLocks } from 'nestjs-fenced-lock/testing';
@@ -12,6 +13,8 @@ import { FakeTransaction } from '../../../integration/nest/fake-transaction.js';
 import { manualLocks, watch } from '../../../support/locks/manual-locks.js';
 import { provided } from '../../../support/locks/provided-transaction.js';
 import { onTestFinished } from '../../../support/on-test-finished.js';
+
+Logger.overrideLogger(false);
 
 type Work = () => Promise<unknown>;
 
