@@ -16,7 +16,9 @@ import { root } from './root.js';
 
 const world = setUpApplications();
 
-const table = tables(readFileSync(join(root, 'docs/shutdown.md'), 'utf8')).find(({ head }) => head[0] === 'work')!;
+const table = tables(readFileSync(join(root, 'docs/design/shutdown.md'), 'utf8')).find(
+  ({ head }) => head[0] === 'work',
+)!;
 
 interface Kind {
   decorators?: unknown[];
@@ -137,7 +139,7 @@ async function shutDownDuring(kind: Kind, behave: Behavior, moduleOptions: objec
   return { succeeds, isMarked: await world.operator.isDone('work', 'March') };
 }
 
-it('The table of the page on shutdowns has one row for each kind of work', () => {
+it('The table of the design page on shutdowns has one row for each kind of work', () => {
   expect(table.rows.map(([work]) => nameOfKind(work!))).toEqual(Object.keys(KINDS));
   expect(table.head.slice(1)).toEqual(Object.keys(BEHAVIORS));
 });
