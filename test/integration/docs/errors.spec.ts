@@ -1,5 +1,5 @@
-import { beforeAll, describe, expect, it } from '@jest/globals';
-import { HttpException, Logger, type ArgumentsHost } from '@nestjs/common';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { HttpException, Logger, type ArgumentsHost, type Type } from '@nestjs/common';
 import * as api from 'nestjs-fenced-lock';
 import { lockLostError } from '../../support/locks/lock-lost-error.js';
 import { tables } from './markdown.js';
@@ -7,6 +7,35 @@ import { Snippets } from './snippets.js';
 
 const snippets = new Snippets('docs/errors.md');
 const code = (cell: string): string => cell.replace(/`/g, '');
+
+describe('The example of error handling', () => {
+  let ReportsService: Type<{ create(write: () => Promise<string>): Promise<string> }>;
+
+  beforeAll(async () => {
+    await snippets.write();
+    ({ ReportsService } = await snippets.claim('class ReportsService').load<{ ReportsService: Type }>());
+  });
+  afterAll(() => snippets.remove());
+
+  it('answers for a busy key, and passes other errors on', async () => {
+    const store = new api.MemoryStore();
+    const reports = new ReportsService(new api.LockManager(store));
+    expect(await reports.create(async () => 'report')).toBe('report');
+    await expect(reports.create(() => Promise.reject(new Error('disk full')))).rejects.toThrow('disk full');
+
+    await using _ = await new api.LockManager(store).acquire('report');
+    expect(await reports.create(async () => 'report')).toBe('already in progress');
+  });
+
+  it('passes the error on if the report itself needs a busy key', async () => {
+    const store = new api.MemoryStore();
+    const locks = new api.LockManager(store);
+    await using _ = await new api.LockManager(store).acquire('customer:7');
+
+    const report = new ReportsService(locks).create(() => locks.withLock('customer:7', () => 'report'));
+    await expect(report).rejects.toMatchObject({ code: 'LOCK_BUSY', key: 'customer:7' });
+  });
+});
 
 describe('The table of errors', () => {
   const failure = [{ node: 'a', reason: 'b' }];
