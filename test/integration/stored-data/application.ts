@@ -110,6 +110,7 @@ export function createJobs(contents: Contents, work: Work, nameOfHourly = 'Hourl
   if (contents.hasKeptErrors) {
     jobs.push(job('Doubted', AT_FOUR, {}), job('RetryDoubted', AT_FOUR, {}), job('RunInPause', AT_FOUR), LoopByHand);
   }
+  if (contents.hasKeyHashes) jobs.push(createLongKeys(work));
   return contents.hasLongLoop ? [...jobs, LongLoop] : jobs;
 }
 
@@ -139,6 +140,25 @@ export function createCleanup(keys: readonly string[], work: Work): Type {
     }
   }
   return Cleanup;
+}
+
+/** Returns a loop whose keys don't fit into the history. Its second call begins while the first one runs. */
+function createLongKeys(work: Work): Type {
+  class LongKeys {
+    @Cron(AT_FOUR, { timeZone: 'UTC' })
+    async tick(): Promise<void> {
+      const begun = Promise.withResolvers<void>();
+      const first = this.run('first', begun.resolve);
+      await Promise.all([first, Promise.race([first, begun.promise]).then(() => this.run('second'))]);
+    }
+
+    @api.WithLock(`${'x'.repeat(300)}:{0}`, { oncePerTick: true, catchUp: '55m' })
+    async run(call: string, onStart?: () => void): Promise<void> {
+      onStart?.();
+      await work(`LongKeys ${call}`, undefined);
+    }
+  }
+  return LongKeys;
 }
 
 /** Returns two cron jobs that make the same calls at the same time, and the service that they call. */

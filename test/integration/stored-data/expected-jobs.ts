@@ -121,11 +121,21 @@ export function jobsOfDump(contents: Contents): Summaries {
     jobs['RunInPause.run'] = { ...requested, runs: ['04:00 done'], paused: 'operations 04:10' };
     jobs['LoopByHand.run'] = { ...requested, runs: [STORE] };
   }
+  if (contents.hasKeyHashes) {
+    // Without its key, a reader can't ask whether the first call still has its lock. Its repeat has the same hash.
+    jobs['LongKeys.run'] = {
+      runs: ['04:00 done', '04:00 running'],
+      lastSuccess: '04:00',
+      incomplete: '04:00 lost',
+      notDone: ['04:00 lost'],
+    };
+  }
   return jobs;
 }
 
 /** Returns the runs that an instance has to start at 04:50, in alphabetical order. */
-export function owedRuns({ hasCatchUp, hasRangeRetry, hasRunDetails, hasClaims, hasKeptErrors }: Contents): string[] {
+export function owedRuns(contents: Contents): string[] {
+  const { hasCatchUp, hasRangeRetry, hasRunDetails, hasClaims, hasKeptErrors, hasKeyHashes } = contents;
   return [
     ...(hasCatchUp ? ['Lost 04:00', 'Missed 04:30', 'Retried 04:00'] : []),
     ...(hasRangeRetry ? ['Hourly 02:00', 'Hourly 03:00'] : []),
@@ -133,6 +143,7 @@ export function owedRuns({ hasCatchUp, hasRangeRetry, hasRunDetails, hasClaims, 
     // `Late` has its own marker for the east. The marker for the west counts only for `Early`, which has claimed it.
     ...(hasClaims ? ['Late before east', 'Late before west', 'Late west'] : []),
     ...(hasKeptErrors ? ['LoopByHand x', 'RunInPause 04:00'] : []),
+    ...(hasKeyHashes ? ['LongKeys first'] : []),
   ].sort();
 }
 
@@ -161,6 +172,9 @@ export function jobsAfterMigration(contents: Contents): Summaries {
     const runs = ['04:00 done by hand', '04:00 done'];
     jobs['RunInPause.run'] = { runs, lastSuccess: '04:50', paused: 'operations 04:10' };
     jobs['LoopByHand.run'] = { runs: [`${STORE} by hand`, STORE], lastSuccess: '04:50' };
+  }
+  if (contents.hasKeyHashes) {
+    jobs['LongKeys.run'] = { runs: ['04:00 done', '04:00 done', '04:00 lost'], lastSuccess: '04:50' };
   }
   return jobs;
 }

@@ -13,6 +13,7 @@ export const FORMATS = [
   'range-retries',
   'claims',
   'roll-call',
+  'key-hashes',
 ] as const;
 
 export type Format = (typeof FORMATS)[number];
@@ -52,6 +53,8 @@ export function contentsOf(format: Format, store: StoreName) {
     hasSpellings: since('roll-call'),
     /** Runs in doubt, the cause of an error, the errors of open runs, and `runJob()` for a loop and in a pause. */
     hasKeptErrors: since('roll-call'),
+    /** The history has a hash in place of a key that is too long for it. */
+    hasKeyHashes: since('key-hashes'),
   };
 }
 

@@ -13,7 +13,7 @@ import { api, type Store } from './stores.js';
 /** The calls that throw at 04:00. At 01:00, only `GivenUp` does. */
 const FAILING = /Failed|Resolved|Retried|Held|Loop b|LongLoop|RetryDoubted/;
 /** These calls still run at the crash. */
-const HANGING = /Lost|Late before west|^Doubted/;
+const HANGING = /Lost|Late before west|^Doubted|LongKeys first/;
 /** No call tells when an instance has written its last record. */
 const SETTLE_MS = 4000;
 const PATIENCE = { timeoutMs: 30_000 };

@@ -88,7 +88,8 @@ async function expectJobs(locks: LockManager, contents: Contents, expected: obje
   const jobs = await locks.jobs();
   expect(summarize(jobs, contents)).toEqual(expected);
   // A format without outcomes may have forgotten times that are not done, but no completed one may count as such.
-  for (const { name, runs, notDone = [] } of jobs) {
+  // The calls of `LongKeys` lack their keys, so they would pass for whole runs.
+  for (const { name, runs, notDone = [] } of jobs.filter((job) => job.name !== 'LongKeys.run')) {
     const completed = runs.filter(({ result, key }) => result === 'done' && !key).map((run) => run.scheduledAt!);
     const wrong = notDone.filter(({ first, last }) => completed.some((time) => time >= first && time <= last));
     expect([name, wrong]).toEqual([name, []]);
