@@ -11,7 +11,10 @@ import type { TransferOptions } from './lock.options.js';
 export abstract class Lock implements AsyncDisposable {
   /** The first key, in sorted order. */
   abstract readonly key: string;
-  /** All keys, sorted and without duplicates. If a template has encoded a value, the plain spellings follow. */
+  /**
+   * All keys, sorted and without duplicates. If a template has encoded a value, the key without that encoding follows at
+   * the end.
+   */
   abstract readonly keys: readonly string[];
   /**
    * Higher than the token of every earlier lock on any of the keys. It has up to 16 digits, so store it in a `bigint`

@@ -5,7 +5,7 @@ import { isEventEmitterModule, LISTENER_METADATA } from './listeners.js';
 export const requirements: readonly Requirement[] = [
   {
     packageName: '@nestjs/event-emitter',
-    effect: 'A locked `@OnEvent` method fails on a busy key, instead of being skipped.',
+    effect: 'A locked `@OnEvent` method fails on a busy key, instead of waiting for it.',
     isMet: readsMetadata(isEventEmitterModule, { getEventHandlerMetadata: LISTENER_METADATA.eventEmitter }),
   },
   {
