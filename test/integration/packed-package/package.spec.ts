@@ -4,7 +4,7 @@ import { packedTarball } from './application.js';
 import { root, runCommand } from './run-command.js';
 
 const ALLOWED_FILES =
-  /^package\/(dist\/(esm|cjs)\/.+\.(js|d\.ts)|dist\/cjs\/package\.json|package\.json|README\.md|LICENSE|CHANGELOG\.md|docs\/(reports\/)?[\w-]+\.md|docs\/monitoring\/\w+\.(yml|json))$/;
+  /^package\/(dist\/(esm|cjs)\/.+\.(js|d\.ts)|dist\/cjs\/package\.json|package\.json|README\.md|LICENSE|CHANGELOG\.md|docs\/(reports\/)?[\w-]+\.md|docs\/monitoring\/\w+\.(yml|json)|docs\/dashboard\/failed-job\.png)$/;
 const REQUIRED_FILES = [
   'README.md',
   'LICENSE',
@@ -37,6 +37,19 @@ describe('the tarball', () => {
     const files = (await runCommand('tar', ['-tzf', packedTarball()], root)).trim().split('\n');
     expect(files.filter((file) => !ALLOWED_FILES.test(file))).toEqual([]);
     expect(files).toEqual(expect.arrayContaining(REQUIRED_FILES.map((file) => `package/${file}`)));
+  });
+
+  it('contains the pictures of its README', async () => {
+    const files = (await runCommand('tar', ['-tzf', packedTarball()], root)).trim().split('\n');
+    const readme = await runCommand('tar', ['-xzOf', packedTarball(), 'package/README.md'], root);
+    const pictures = [...readme.matchAll(/!\[.*?\]\((.+?)\)/g)].map(([, path]) => `package/${path}`);
+    expect(pictures).not.toEqual([]);
+    expect(files).toEqual(expect.arrayContaining(pictures));
+  });
+
+  it('has no script of which npm warns when it installs the tarball', async () => {
+    const { scripts } = JSON.parse(await runCommand('tar', ['-xzOf', packedTarball(), 'package/package.json'], root));
+    expect(['preinstall', 'install', 'postinstall', 'prepare'].filter((name) => name in scripts)).toEqual([]);
   });
 
   it('has only ASCII in its code, which takes half the memory of other text', async () => {
