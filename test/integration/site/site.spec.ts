@@ -35,7 +35,7 @@ describe('The documentation site', () => {
 
   it('has the changelog, to which the steps of an upgrade lead', () => {
     expect(readFileSync(join(site, 'upgrading.html'), 'utf8')).toContain('<a href="/changelog">changelog</a>');
-    expect(readFileSync(join(site, 'changelog.html'), 'utf8')).toContain('Check when you upgrade');
+    expect(readFileSync(join(site, 'changelog.html'), 'utf8')).toContain('For everybody');
   });
 
   it.each([
