@@ -152,7 +152,10 @@ function hookTransactions(target: object, outerTx?: object): void {
         if (!readDriver(tx)?.watch && tx.session !== (outerTx as any)?.session) readQueries(tx.session, watch);
         if (outerTx) return check(work(tx));
         const { client } = tx.session;
-        if (isPgClient(client) || isMysqlConnection(client)) awaitFirstStatement(client, client, ['query', 'execute']);
+        // With this option, MySQL takes the snapshot before the first statement.
+        if (rest[0]?.withConsistentSnapshot) watch.noteAccess('other');
+        else if (isPgClient(client) || isMysqlConnection(client))
+          awaitFirstStatement(client, client, ['query', 'execute']);
         return check(runInTransaction(readTransaction(tx), () => work(tx)));
       };
       return call([runWork, ...rest]);

@@ -1,8 +1,12 @@
+import type { HeldLock } from '../holding/held-lock.js';
+import type { Unit } from '../units/unit.js';
 import { isOpen, type Keeper, type ObservedKeeper } from './keeper.js';
 import { KeptKeys, type KeepingContext } from './kept-keys.js';
 
 /** Knows which keys of one manager each keeper has. */
 export class Keepers {
+  /** For a lock that a keeper can get, the listener whose code has taken it. */
+  readonly listenersOfLocks = new WeakMap<HeldLock, Unit>();
   readonly #keptKeys = new WeakMap<Keeper, KeptKeys>();
   #search: () => readonly ObservedKeeper[] = () => [];
 

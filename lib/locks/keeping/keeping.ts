@@ -80,7 +80,7 @@ export class Keeping implements KeeperUser {
     if (!this.#watching) return;
     // The call can fail before it awaits this.
     this.#watching.catch(() => undefined);
-    if (!hasCallback && this.around.hasSender) enterUnit((this.#acquiringUnit = new AcquiringUnit(this)));
+    if (!hasCallback && this.around.listener) enterUnit((this.#acquiringUnit = new AcquiringUnit(this)));
   }
 
   /** Resolves with the group of a keeper that has a key. Undefined if the call has no keeper. */
@@ -106,8 +106,11 @@ export class Keeping implements KeeperUser {
   granted(lock: HeldLock, hasCallback: boolean): void {
     // Such a lock can outlast the call, so no scope shows it to the listeners that the code around it awaits.
     if (!hasCallback || this.#watching) this.#endHandle = countHandle(this.around.units);
+    const { listener } = this.around;
+    if (!this.#watching || !listener) return;
+    this.keepers.listenersOfLocks.set(lock, listener);
     const loan = lock.lenders && this.#borrowing!.lastLoan;
-    if (!loan || !this.around.ties.some(({ keeper, isOfSender }) => isOfSender && keeper === loan.kept.keeper)) return;
+    if (!loan || !this.#isLentBySender(loan.kept.keeper, lock.lenders, listener)) return;
     const hasUsed = (keeper: Keeper): boolean => this.#ownUse?.hasUsed(keeper) === true;
     this.#loanOfSender = new ListenerLoan(this.keepers.context, loan, lock, this.settings, hasUsed);
   }
@@ -171,6 +174,12 @@ export class Keeping implements KeeperUser {
   /** A slot has nothing to do with the data of a keeper. */
   get #openTies(): readonly Tie[] {
     return this.settings.slots === undefined ? this.around.ties.filter(({ keeper }) => keeper.isOpen) : [];
+  }
+
+  /** The sender of a listener that has ended is only assumed. If its own code has taken the key, the keeper may be its own. */
+  #isLentBySender(lender: Keeper, locks: readonly HeldLock[], listener: Unit): boolean {
+    if (!listener.isOpen && locks.every((lock) => this.keepers.listenersOfLocks.get(lock) === listener)) return false;
+    return this.around.ties.some(({ keeper, isOfSender }) => isOfSender && keeper === lender);
   }
 
   async #prepareTies(borrowing: Borrowing, hasCallback: boolean): Promise<void> {

@@ -16,7 +16,7 @@ interface Found {
   readonly inEvents: readonly ObservedKeeper[];
   readonly ofSender: readonly ObservedKeeper[];
   /** The units that have begun an open keeper, and can be waiting for the call. */
-  readonly begun: readonly Pick<Unit, 'keeper' | 'keepsOnlyWrites' | 'runner'>[];
+  readonly begun: readonly { readonly unit: Unit; readonly keeper: ObservedKeeper }[];
 }
 
 const NO_TIES: readonly Tie[] = [];
@@ -61,9 +61,10 @@ export class Surroundings {
     return this.#ties;
   }
 
-  /** Whether some code has only started the call. */
-  get hasSender(): boolean {
-    return this.awaiting.at(-1)?.isDetached === true;
+  /** The innermost unit around the call that other code has only started. That code is its sender. */
+  get listener(): Unit | undefined {
+    const last = this.awaiting.at(-1);
+    return last?.isDetached ? last : undefined;
   }
 
   /** Whether `holder` still runs, and still has a key of the call. */
@@ -85,10 +86,8 @@ export class Surroundings {
       given,
       inEvents: awaiting.flatMap(passedKeepersOf),
       ofSender: this.#findKeepersOfSender(),
-      // A unit drops these at its end.
-      begun: awaiting.flatMap(({ keeper, keepsOnlyWrites, runner }) =>
-        keeper && isOpen(keeper) ? [{ keeper, keepsOnlyWrites, runner }] : [],
-      ),
+      // A unit drops its keeper at its end.
+      begun: awaiting.flatMap((unit) => (unit.keeper && isOpen(unit.keeper) ? [{ unit, keeper: unit.keeper }] : [])),
     });
   }
 
@@ -97,8 +96,8 @@ export class Surroundings {
   }
 
   #findKeepersOfSender(): ObservedKeeper[] {
-    if (!this.hasSender) return [];
-    const listener = this.awaiting.at(-1)!;
+    const { listener } = this;
+    if (!listener) return [];
     const inContext = listener.runInParent?.(() => this.manager.keepers.findInContext()) ?? [];
     const begun = this.units.slice(this.awaiting.length).flatMap(({ keeper }) => keeper ?? []);
     return [...inContext, ...passedKeepersOf(listener), ...begun];
@@ -106,16 +105,17 @@ export class Surroundings {
 
   async #tie(found: Found): Promise<void> {
     // After the end of a listener, nothing shows which keepers its sender has.
-    const isSenderUnknown = this.hasSender && !this.awaiting.at(-1)!.isOpen;
+    const isSenderUnknown = this.listener?.isOpen === false;
     const [given, inEvents, ofSender, begun] = await Promise.all([
       Promise.all(found.given.map((keeper) => this.#watchOrRefuse(keeper))),
       Promise.all(found.inEvents.map(watchIfOpen)),
       Promise.all(found.ofSender.map(watchIfOpen)),
-      Promise.all(found.begun.map(({ keeper }) => watchIfOpen(keeper!))),
+      Promise.all(found.begun.map(({ keeper }) => watchIfOpen(keeper))),
     ]);
     const keepers = new Set([...given, ...begun, ...inEvents, ...ofSender].filter((keeper) => keeper?.isOpen));
     this.#ties = Array.from(keepers, (keeper) => {
-      const units = found.begun.filter((_, index) => begun[index] === keeper);
+      // Only now does a unit have its runner, if the call was the first step of its callback.
+      const units = found.begun.filter((_, index) => begun[index] === keeper).map(({ unit }) => unit);
       const innermost = begun[0] === keeper ? 'this one' : 'another one';
       return new Tie(keeper!, {
         isGiven: given.includes(keeper),

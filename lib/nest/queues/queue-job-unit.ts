@@ -22,8 +22,10 @@ class QueueJobUnit extends HandlerUnit {
   constructor(job: unknown) {
     const { queueName } = (job ?? {}) as Partial<QueueJob>;
     const describe = (): string => (queueName ? `a job of the queue ${JSON.stringify(queueName)}` : 'a queue job');
-    // Only BullMQ passes its job. Bull can't postpone one, so the first lock of its jobs must wait.
-    super([], { occupiesWorker: true, limitsFirstWait: job !== undefined, describe });
+    // Only a worker of BullMQ passes its job. Bull can't postpone one, so the first lock of its jobs must wait. Its unit
+    // begins in a locked method, which its caller awaits.
+    const isOfBullMq = job !== undefined;
+    super([], { isDetached: isOfBullMq, occupiesWorker: true, limitsFirstWait: isOfBullMq, describe });
     // With `maxStalledCount: 0`, not even a crash repeats a job.
     if (canPostpone(job) && !hasLimitedStarts(job) && job.queue?.opts?.maxStalledCount !== 0) this.#job = job;
   }

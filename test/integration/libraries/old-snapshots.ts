@@ -46,6 +46,18 @@ export function callAfterRead({ method, level, hasRival = true, allowsOldSnapsho
   });
 }
 
+/** The locked method is the first step of a transaction of Drizzle. Returns the error of that transaction, if any. */
+export function callFirst(withConsistentSnapshot: boolean): Promise<string | undefined> {
+  return run((wallets) =>
+    current()
+      .client.root.transaction((tx: unknown) => wallets.add(() => increment(tx), given(tx)), { withConsistentSnapshot })
+      .then(
+        () => undefined,
+        (error: Error) => error.name,
+      ),
+  );
+}
+
 /** A stream of Knex fails after a locked call. Returns the codes of the errors that it emits. */
 export function readErrorsOfStream(): Promise<string[]> {
   return run(async (wallets) => {

@@ -98,6 +98,13 @@ describe.each(allIfThorough(['versions/current', 'versions/previous', 'latest'])
           });
         }
 
+        if (library === 'Drizzle' && server === 'MySQL' && kind === 'argument') {
+          it('is refused as the first step only if the transaction has begun with a snapshot', async () => {
+            expect(await programs('callFirst', false)).toBeUndefined();
+            expect(await programs('callFirst', true)).toBe('LockOptionsError');
+          });
+        }
+
         it('sees the last holder under READ COMMITTED', async () => {
           expect(await tell({ method: 'increments', level: 'read committed' })).toEqual(['saved', 2]);
         });

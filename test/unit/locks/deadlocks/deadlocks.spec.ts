@@ -102,6 +102,14 @@ describe('Calls that wait for each other', () => {
     expect(await outcomesAfter(1000, calls)).toEqual(['done', 'deadlock']);
   });
 
+  it('are found if they are the first step of a transaction', async () => {
+    const { locks, nest, outcomesAfter } = start();
+    const tx = new FakeTransaction();
+    const book = (key: string) => locks.withLock(key, WAIT, () => tx.query('INSERT INTO t VALUES (1)'));
+    const calls = [nest(locks, 'b', 'a'), provided(tx, () => Promise.all([book('a'), book('b')]))];
+    expect((await outcomesAfter(1500, calls)).sort()).toEqual(['deadlock', 'done']);
+  });
+
   it('are found if transactions keep thousands of keys, of which long ones are in the cycle', async () => {
     const { instance, inTransaction, sleep, outcomesAfter, store } = start();
     const [a, b] = [`${'ä'.repeat(200)}a`, `${'ä'.repeat(200)}b`];

@@ -261,3 +261,33 @@ describe("A listener that has borrowed its sender's key, and begins a transactio
     expect(listener.outcome).toEqual({ error: expect.objectContaining({ code: 'LOCK_OPTIONS' }) });
   });
 });
+
+describe('Code that has outlasted its listener, gets a kept key, and begins a transaction,', () => {
+  const audit: Work = () => provided(new FakeTransaction(), idle);
+
+  function startInListener(task: Work) {
+    const ended = Promise.withResolvers<void>();
+    const outcome = Promise.withResolvers<unknown>();
+    new HandlerUnit().run(() => outcome.resolve(ended.promise.then(task)));
+    ended.resolve();
+    return watch(outcome.promise);
+  }
+
+  it('does not wait for a transaction in which it has taken that key itself', async () => {
+    const { pass, runtime, tx } = start();
+    const task = startInListener(() => pass(tx, () => tx.query(WRITE)).then(() => pass(tx, audit)));
+    await runtime.advance(0);
+    expect(task.outcome).toEqual({ value: undefined });
+  });
+
+  it('waits for a transaction in which other code has taken that key', async () => {
+    const { pass, runtime, tx } = start();
+    await pass(tx);
+    const task = startInListener(() => pass(tx, () => tx.query(WRITE)).then(() => pass(tx, audit)));
+    await runtime.advance(1000);
+    expect(task.outcome).toBe('pending');
+    await tx.commit();
+    await runtime.advance(0);
+    expect(task.outcome).toEqual({ value: undefined });
+  });
+});

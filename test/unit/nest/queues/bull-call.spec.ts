@@ -3,7 +3,7 @@ import { Process } from '@nestjs/bull';
 import { Logger } from '@nestjs/common';
 import { FencingToken, LockShutdownError, WithLock } from 'nestjs-fenced-lock';
 import { withLocks } from 'nestjs-fenced-lock/testing';
-import { manualLocks } from '../../../support/locks/manual-locks.js';
+import { manualLocks, watch } from '../../../support/locks/manual-locks.js';
 
 type Done = (error?: unknown, result?: unknown) => void;
 
@@ -23,6 +23,18 @@ class Bills {
   @WithLock('bill', { once: 'send', rememberFor: '1d' })
   async withToken(_job: object, @FencingToken() token: unknown): Promise<string> {
     return typeof token;
+  }
+
+  @Process('all')
+  @WithLock('bill')
+  async sendAll(job: object): Promise<string[]> {
+    return [await this.sendOne(job)];
+  }
+
+  @Process('one')
+  @WithLock('bill', { reentrant: true })
+  async sendOne(_job: object): Promise<string> {
+    return 'sent';
   }
 }
 
@@ -76,4 +88,11 @@ describe('A locked processor that gets a callback from Bull', () => {
     expect(done.mock.calls).toEqual([[expect.any(LockShutdownError)]]);
     expect(logged.mock.calls).toEqual([[expect.stringContaining('A job of Bills.withCallback has failed')]]);
   });
+});
+
+it('A locked processor of Bull can re-enter the lock of one that awaits it', async () => {
+  const { bills, runtime } = setUp();
+  const job = watch(bills.sendAll({}));
+  await runtime.advance(0);
+  expect(job.outcome).toEqual({ value: ['sent'] });
 });
