@@ -20,6 +20,9 @@ export interface WaitRules {
 /**
  * The calls that still wait for a key at the timeout. One of an open request or a job goes on waiting while work of this
  * process has that key, because the shutdown waits for both anyway. So a deploy never waits for another instance.
+ *
+ * The hooks of the application wait for these calls, and a holder can be waiting for a hook. So each holder counts only
+ * for as long as work may take in a shutdown.
  */
 export class LateWaits {
   /** A call stays here after its grant, until it has had its time. */
@@ -27,6 +30,7 @@ export class LateWaits {
   /** On the monotonic clock. */
   readonly #releasedAt = new Map<string, number>();
   #cancelCheck: (() => void) | undefined;
+  #acceptsCalls = true;
 
   constructor(
     private readonly runtime: Runtime,
@@ -36,15 +40,19 @@ export class LateWaits {
   /** Refuses these tasks, apart from those that may go on waiting. */
   timedOut(tasks: readonly Task[]): void {
     for (const task of tasks) {
-      if (task.keys && !task.lock) this.#tasks.getOrInsert(task, Promise.withResolvers());
+      if (this.#acceptsCalls && task.keys && !task.lock) this.#tasks.getOrInsert(task, Promise.withResolvers());
       else task.refuse?.();
     }
     this.#check();
   }
 
-  /** Resolves when each call that is here now has ended, or has had its time. Later ones don't count, so a load can't delay it. */
-  waitForPresent(): Promise<unknown> {
-    return Promise.all(this.#tasks.values().map(({ promise }) => promise));
+  /**
+   * Resolves when each call that is here now has ended, or has had its time. Later ones are refused at their timeout, so
+   * a load can't delay it. Undefined if there is no such call.
+   */
+  finish(): Promise<unknown> | undefined {
+    this.#acceptsCalls = false;
+    return this.#tasks.size > 0 ? Promise.all(this.#tasks.values().map(({ promise }) => promise)) : undefined;
   }
 
   /** Must be called for each task that ends during the shutdown. */
@@ -63,15 +71,12 @@ export class LateWaits {
     const { rules, runtime } = this;
     for (const [key, at] of this.#releasedAt)
       if (at + HAND_OFF_MS <= runtime.clock.monotonic()) this.#releasedAt.delete(key);
-    const ownKeys = new Set([
-      ...rules.findAwaitedHolders().flatMap(({ keys }) => keys ?? []),
-      ...this.#releasedAt.keys(),
-    ]);
+    const isInTime = ({ lock }: Task): boolean => lock!.heldMs < rules.workingMs();
+    const holders = rules.findAwaitedHolders().filter(isInTime);
+    const ownKeys = new Set([...holders.flatMap(({ keys }) => keys ?? []), ...this.#releasedAt.keys()]);
     for (const task of [...this.#tasks.keys()]) {
       const { lock, keys = [] } = task;
-      const hasTime = lock
-        ? lock.heldMs < rules.workingMs()
-        : rules.maySpare(task) && keys.some((key) => ownKeys.has(key));
+      const hasTime = lock ? isInTime(task) : rules.maySpare(task) && keys.some((key) => ownKeys.has(key));
       if (hasTime) continue;
       this.#remove(task);
       if (!lock) task.refuse?.();

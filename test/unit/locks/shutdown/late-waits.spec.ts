@@ -33,11 +33,11 @@ describe.each(['client', 'application'] as const)('After the timeout, a waiting 
 
   it('gets its turn inside of another lock', async () => {
     const { runtime, locks, work, call, begin } = setUp();
-    const renewToken = () => locks.withLock('token', { wait: '1m' }, work(8000));
-    const job = call(open(), () => Promise.all([renewToken(), renewToken()]));
+    const renewToken = () => locks.withLock('token', { wait: '1m' }, work(5000));
+    const job = call(open(), () => Promise.all([renewToken(), renewToken(), renewToken()]));
     await begin();
     await runtime.advance(17_000);
-    expect(job.outcome).toEqual({ value: ['done', 'done'] });
+    expect(job.outcome).toEqual({ value: ['done', 'done', 'done'] });
   });
 
   it('is refused at once if another instance has the key', async () => {
@@ -51,7 +51,7 @@ describe.each(['client', 'application'] as const)('After the timeout, a waiting 
 
   it('is refused as soon as another instance has got the key', async () => {
     const { runtime, memory, work, call, begin } = setUp();
-    const [, waiting] = [call(open(), work(9000)), call(open(), work(1))];
+    const [, , waiting] = [call(open(), work(4500)), call(open(), work(4500)), call(open(), work(1))];
     await begin();
     await runtime.advance(8900);
     expect(waiting.outcome).toBe('pending');
@@ -63,19 +63,42 @@ describe.each(['client', 'application'] as const)('After the timeout, a waiting 
   it('is refused when the shutdown no longer waits for the holder', async () => {
     const { runtime, work, call, begin } = setUp();
     const holder = open();
-    const [, waiting] = [call(holder, work(60_000)), call(open(), work(1))];
+    const [, , waiting] = [call(open(), work(4000)), call(holder, work(60_000)), call(open(), work(1))];
     await begin();
-    await runtime.advance(10_000);
+    await runtime.advance(8000);
     expect(waiting.outcome).toBe('pending');
     holder.isOpen = false;
     await runtime.advance(250);
     expect(waiting.outcome).toEqual(REFUSED);
   });
 
+  it('is refused when the holder has had its whole time, because that may be waiting for a hook', async () => {
+    const { runtime, shutdown, work, call, begin } = setUp();
+    const [, , waiting] = [call(open(), work(4000)), call(open(), work(60_000)), call(open(), work(1))];
+    await begin();
+    await runtime.advance(7000);
+    const lateCalls = watch(shutdown.finishLateCalls()!);
+    await runtime.advance(2900);
+    expect([waiting.outcome, lateCalls.outcome]).toEqual(['pending', 'pending']);
+    await runtime.advance(500);
+    expect([waiting.outcome, lateCalls.outcome]).toEqual([REFUSED, { value: expect.anything() }]);
+  });
+
+  it('is refused if it has begun so late that the hooks do not wait for it', async () => {
+    const { runtime, shutdown, work, call, begin } = setUp();
+    await begin();
+    await runtime.advance(2000);
+    const calls = Array.from({ length: 3 }, () => call(open(), work(4000)));
+    await runtime.advance(5000);
+    expect(shutdown.finishLateCalls()).toBeUndefined();
+    await runtime.advance(10_000);
+    expect(calls.map(({ outcome }) => outcome)).toEqual([DONE, DONE, REFUSED]);
+  });
+
   it('is refused with an explicit `shutdownTimeout`', async () => {
     const { runtime, shutdown, work, call, begin } = setUp();
     shutdown.interruptRequests();
-    const [, waiting] = [call(open(), work(9000)), call(open(), work(1))];
+    const [, , waiting] = [call(open(), work(4500)), call(open(), work(4500)), call(open(), work(1))];
     await begin();
     await runtime.advance(6000);
     expect(waiting.outcome).toEqual(REFUSED);
@@ -84,7 +107,8 @@ describe.each(['client', 'application'] as const)('After the timeout, a waiting 
   it('has the whole time from its grant on, and is then asked to stop unless a client waits', async () => {
     const { runtime, work, call, begin } = setUp();
     let signal: AbortSignal | undefined;
-    call(open(), work(9000));
+    call(open(), work(4500));
+    call(open(), work(4500));
     call(open(), (lock) => ((signal = lock.signal), work(60_000)()));
     await begin();
     await runtime.advance(14_000);
@@ -96,7 +120,8 @@ describe.each(['client', 'application'] as const)('After the timeout, a waiting 
 
 it('After the timeout, a waiting call that nobody awaits is refused, also behind a request', async () => {
   const { runtime, work, call, begin } = setUp();
-  const [, waiting] = [call({ isOpen: true, awaitedBy: 'client' }, work(9000)), call({ isOpen: true }, work(1))];
+  for (const ms of [4500, 4500]) call({ isOpen: true, awaitedBy: 'client' }, work(ms));
+  const waiting = call({ isOpen: true }, work(1));
   await begin();
   await runtime.advance(6000);
   expect(waiting.outcome).toEqual(REFUSED);

@@ -154,6 +154,16 @@ describe('The first step of a shutdown', () => {
     expect(before(FIRST_HOOK, await close(app))).toEqual(calls);
   });
 
+  it('lasts until the queue job of the last such call has ended', async () => {
+    const { app, locks } = await start({ providers: [LockedProcessor] });
+    const jobs = ['first', 'second', 'third'].map((name) =>
+      runQueueJob(() => locks.withLock('report', lasting(4000, name)).then(lasting(100, `${name} saved`))),
+    );
+    jest.spyOn(app.get(LockedProcessor).worker, 'pause').mockReturnValue(Promise.all(jobs).then(() => undefined));
+    await jest.advanceTimersByTimeAsync(1);
+    expect(before(FIRST_HOOK, await close(app)).slice(-2)).toEqual(['third', 'third saved']);
+  });
+
   it('stops a consumer at once, and waits for its handler beyond the end of the lock', async () => {
     const { app, locks, consumer } = await start({ controllers: [Orders] });
     await consumer.deliver(() => locks.withLock('order', lasting(500, 'work')).then(lasting(500, 'handled')));
