@@ -51,6 +51,13 @@ describe('Calls that wait for one piece of work, in simulated time', () => {
     },
   );
 
+  it('leave their key free when they have reused its result', async () => {
+    const calls = behindHolder({}, 1, 1, {}).map((call) => ({ ...call, reuses: true }));
+    const atMs = Math.max(...(await playArrivals(calls)).map(({ endedAtMs }) => endedAtMs!));
+    const next = (await playArrivals([...calls, { instance: 0, atMs, workMs: 0, options: {} }])).at(-1)!;
+    expect([next.error, next.startedAtMs]).toEqual([undefined, expect.any(Number)]);
+  });
+
   it.each([1, 3])('enter together as readers whose work ends at once, on %i nodes', async (nodes) => {
     const outcomes = await playArrivals(behindHolder({}, 500, 2, { mode: 'shared', wait: '30s' }), { nodes });
     expect(roundTripsUntil('startedAtMs', outcomes)).toBeLessThanOrEqual(5);
