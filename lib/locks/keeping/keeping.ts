@@ -176,10 +176,11 @@ export class Keeping implements KeeperUser {
     return this.settings.slots === undefined ? this.around.ties.filter(({ keeper }) => keeper.isOpen) : [];
   }
 
-  /** The sender of a listener that has ended is only assumed. If its own code has taken the key, the keeper may be its own. */
   #isLentBySender(lender: Keeper, locks: readonly HeldLock[], listener: Unit): boolean {
-    if (!listener.isOpen && locks.every((lock) => this.keepers.listenersOfLocks.get(lock) === listener)) return false;
-    return this.around.ties.some(({ keeper, isOfSender }) => isOfSender && keeper === lender);
+    const tie = this.around.ties.find(({ keeper }) => keeper === lender);
+    if (!tie?.isSenderAssumed) return tie?.isOfSender === true;
+    // If the listener has taken the key itself, the keeper may be its own, and would never end.
+    return locks.some((lock) => this.keepers.listenersOfLocks.get(lock) !== listener);
   }
 
   async #prepareTies(borrowing: Borrowing, hasCallback: boolean): Promise<void> {

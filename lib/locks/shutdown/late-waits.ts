@@ -1,7 +1,9 @@
+import { pause } from '../../common/promises.js';
 import type { Runtime } from '../../common/runtime.js';
+import type { Unit } from '../units/unit.js';
 import type { Task, TimeoutEffect } from './task-group.js';
 
-/** No event tells that a client has disconnected, or that another instance has got a key. */
+/** No event tells that a request or a job has ended, or that another instance has got a key. */
 const CHECK_MS = 250;
 /** A key that this process has released reaches its next call within this time, unless another instance takes it. */
 const HAND_OFF_MS = 500;
@@ -27,6 +29,8 @@ export interface WaitRules {
 export class LateWaits {
   /** A call stays here after its grant, until it has had its time. */
   readonly #tasks = new Map<Task, PromiseWithResolvers<void>>();
+  /** The requests and jobs whose calls have had their key after the timeout. */
+  readonly #served = new Set<Unit>();
   /** On the monotonic clock. */
   readonly #releasedAt = new Map<string, number>();
   #cancelCheck: (() => void) | undefined;
@@ -47,16 +51,21 @@ export class LateWaits {
   }
 
   /**
-   * Resolves when each call that is here now has ended, or has had its time. Later ones are refused at their timeout, so
-   * a load can't delay it. Undefined if there is no such call.
+   * Resolves when each call that is here now has had its time, and so has the rest of its request or job. Later calls
+   * are refused at their timeout, so a load can't delay it.
    */
-  finish(): Promise<unknown> | undefined {
+  async finish(): Promise<void> {
+    const { rules, runtime } = this;
     this.#acceptsCalls = false;
-    return this.#tasks.size > 0 ? Promise.all(this.#tasks.values().map(({ promise }) => promise)) : undefined;
+    await Promise.all(this.#tasks.values().map(({ promise }) => promise));
+    const endsAt = runtime.clock.monotonic() + rules.workingMs();
+    while (this.#served.values().some(({ isOpen }) => isOpen) && runtime.clock.monotonic() < endsAt)
+      await pause(runtime, CHECK_MS);
   }
 
   /** Must be called for each task that ends during the shutdown. */
   ended(task: Task): void {
+    if (this.#tasks.has(task) && task.lock && task.awaited) this.#served.add(task.awaited);
     this.#remove(task);
     if (this.#tasks.size === 0) this.#cancelCheck?.();
     if (task.lock) for (const key of task.keys ?? []) this.#releasedAt.set(key, this.runtime.clock.monotonic());

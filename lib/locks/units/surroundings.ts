@@ -104,8 +104,8 @@ export class Surroundings {
   }
 
   async #tie(found: Found): Promise<void> {
-    // After the end of a listener, nothing shows which keepers its sender has.
-    const isSenderUnknown = this.listener?.isOpen === false;
+    // After the end of a listener, only units show which keepers its sender has.
+    const withoutProof = this.listener?.isOpen === false ? 'assumed' : 'no';
     const [given, inEvents, ofSender, begun] = await Promise.all([
       Promise.all(found.given.map((keeper) => this.#watchOrRefuse(keeper))),
       Promise.all(found.inEvents.map(watchIfOpen)),
@@ -117,12 +117,13 @@ export class Surroundings {
       // Only now does a unit have its runner, if the call was the first step of its callback.
       const units = found.begun.filter((_, index) => begun[index] === keeper).map(({ unit }) => unit);
       const innermost = begun[0] === keeper ? 'this one' : 'another one';
+      const withoutUnit = ofSender.includes(keeper) ? 'proven' : withoutProof;
       return new Tie(keeper!, {
         isGiven: given.includes(keeper),
         isInEvent: inEvents.includes(keeper),
         keepsAllKeys: units.some(({ keepsOnlyWrites }) => !keepsOnlyWrites),
         innermost: begun.length > 0 ? innermost : 'none',
-        isOfSender: units.length === 0 && (isSenderUnknown || ofSender.includes(keeper)),
+        ofSender: units.length > 0 ? 'no' : withoutUnit,
         runner: units.find(({ runner }) => runner)?.runner,
       });
     });

@@ -11,8 +11,8 @@ export interface TieFacts {
   readonly keepsAllKeys: boolean;
   /** Which keeper has begun last in the code that can be waiting for the call. */
   readonly innermost: 'this one' | 'another one' | 'none';
-  /** It belongs to code that has only started the call, such as the sender of `emit`. */
-  readonly isOfSender: boolean;
+  /** Whether it belongs to code that has only started the call, such as the sender of `emit`. */
+  readonly ofSender: 'proven' | 'assumed' | 'no';
   /** Awaits its callback, if the call is inside of one. */
   readonly runner: Runner | undefined;
 }
@@ -25,7 +25,11 @@ export class Tie {
   ) {}
 
   get isOfSender(): boolean {
-    return this.facts.isOfSender;
+    return this.facts.ofSender !== 'no';
+  }
+
+  get isSenderAssumed(): boolean {
+    return this.facts.ofSender === 'assumed';
   }
 
   /** Whether the work counts as a part of the keeper before it has used it. */

@@ -77,11 +77,11 @@ describe.each(['client', 'application'] as const)('After the timeout, a waiting 
     const [, , waiting] = [call(open(), work(4000)), call(open(), work(60_000)), call(open(), work(1))];
     await begin();
     await runtime.advance(7000);
-    const lateCalls = watch(shutdown.finishLateCalls()!);
+    const lateCalls = watch(shutdown.finishLateCalls());
     await runtime.advance(2900);
     expect([waiting.outcome, lateCalls.outcome]).toEqual(['pending', 'pending']);
     await runtime.advance(500);
-    expect([waiting.outcome, lateCalls.outcome]).toEqual([REFUSED, { value: expect.anything() }]);
+    expect([waiting.outcome, lateCalls.outcome]).toEqual([REFUSED, { value: undefined }]);
   });
 
   it('is refused if it has begun so late that the hooks do not wait for it', async () => {
@@ -90,9 +90,27 @@ describe.each(['client', 'application'] as const)('After the timeout, a waiting 
     await runtime.advance(2000);
     const calls = Array.from({ length: 3 }, () => call(open(), work(4000)));
     await runtime.advance(5000);
-    expect(shutdown.finishLateCalls()).toBeUndefined();
+    await shutdown.finishLateCalls();
     await runtime.advance(10_000);
     expect(calls.map(({ outcome }) => outcome)).toEqual([DONE, DONE, REFUSED]);
+  });
+
+  it.each([
+    [3200, 1000, 7400],
+    [4000, 1000, 9000],
+    [4000, 60_000, 14_000],
+  ])('delays the hooks after work of %i ms and a rest of %i ms until %i ms', async (workMs, restMs, untilMs) => {
+    const { runtime, shutdown, work, call, begin } = setUp();
+    const last = open();
+    for (const unit of [open(), open(), last]) call(unit, work(unit === last ? 0 : workMs));
+    void pause(runtime, 2 * workMs + restMs).then(() => (last.isOpen = false));
+    await begin();
+    await runtime.advance(7000);
+    const lateCalls = watch(shutdown.finishLateCalls());
+    await runtime.advance(untilMs - 7100);
+    expect(lateCalls.outcome).toBe('pending');
+    await runtime.advance(400);
+    expect(lateCalls.outcome).toEqual({ value: undefined });
   });
 
   it('is refused with an explicit `shutdownTimeout`', async () => {

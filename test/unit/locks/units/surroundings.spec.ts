@@ -280,6 +280,19 @@ describe('Code that has outlasted its listener, gets a kept key, and begins a tr
     expect(task.outcome).toEqual({ value: undefined });
   });
 
+  it('waits for a transaction that its sender has begun, whoever has taken that key', async () => {
+    const { pass, runtime, sleep, tx } = start();
+    let task: ReturnType<typeof startInListener> | undefined;
+    void provided(tx, async () => {
+      task = startInListener(() => pass(tx, () => tx.query(WRITE)).then(() => pass(tx, audit)));
+      await sleep(1000);
+    });
+    await runtime.advance(900);
+    expect(task!.outcome).toBe('pending');
+    await runtime.advance(200);
+    expect(task!.outcome).toEqual({ value: undefined });
+  });
+
   it('waits for a transaction in which other code has taken that key', async () => {
     const { pass, runtime, tx } = start();
     await pass(tx);

@@ -155,11 +155,9 @@ describe('The first step of a shutdown', () => {
   });
 
   it('lasts until the queue job of the last such call has ended', async () => {
-    const { app, locks } = await start({ providers: [LockedProcessor] });
-    const jobs = ['first', 'second', 'third'].map((name) =>
-      runQueueJob(() => locks.withLock('report', lasting(4000, name)).then(lasting(100, `${name} saved`))),
-    );
-    jest.spyOn(app.get(LockedProcessor).worker, 'pause').mockReturnValue(Promise.all(jobs).then(() => undefined));
+    const { app, locks } = await start();
+    for (const name of ['first', 'second', 'third'])
+      void runQueueJob(() => locks.withLock('report', lasting(4000, name)).then(lasting(100, `${name} saved`)));
     await jest.advanceTimersByTimeAsync(1);
     expect(before(FIRST_HOOK, await close(app)).slice(-2)).toEqual(['third', 'third saved']);
   });
