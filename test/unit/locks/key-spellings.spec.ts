@@ -196,6 +196,16 @@ describe.each([PLAIN, ENCODED])('A template that encodes a value, beside a lock 
     await tx.commit();
   });
 
+  it('keeps other readers from both spellings if it reads in a transaction that keeps that key', async () => {
+    const { book, call, locks } = setUp();
+    const tx = new FakeTransaction();
+    await call(() => key, {}, ran, tx);
+    await book({ mode: 'shared' }, ran, tx);
+    for (const spelling of [PLAIN, ENCODED])
+      await expect(locks.withLock(spelling, { mode: 'shared' }, ran)).rejects.toMatchObject(BUSY);
+    await tx.commit();
+  });
+
   it.each(KINDS)('borrows that key from a route with the options %j', async (options) => {
     const { locks, book, heldKeys } = setUp();
     const route = new Keeper();

@@ -2,6 +2,8 @@ import { describe, expect, it, jest } from '@jest/globals';
 import { LockBusyError, LockManager, WithLock, type WithLockOptions } from 'nestjs-fenced-lock';
 import { withLocks } from 'nestjs-fenced-lock/testing';
 import { pause } from '../../../../lib/common/promises.js';
+import { readTransaction } from '../../../../lib/fencing/observed-transactions.js';
+import { beginWithoutCallback } from '../../../../lib/fencing/transactions/beginning.js';
 import { HandlerUnit } from '../../../../lib/nest/calls/handler-unit.js';
 import { runQueueJob } from '../../../../lib/nest/queues/queue-job-unit.js';
 import { runAsInvoked } from '../../../../lib/nest/invocation.js';
@@ -126,6 +128,17 @@ describe('Calls that wait for each other', () => {
     expect(Math.max(...entries.mock.calls.map(([, entry]) => entry.length))).toBeLessThanOrEqual(500);
   });
 
+  it('are found if a transaction awaits its call inside of a later one', async () => {
+    const { locks, nest, sleep, outcomesAfter } = start();
+    const tx = new FakeTransaction();
+    const transaction = provided(tx, async () => {
+      await locks.withLock('b', () => tx.query('UPDATE stock SET count = 0'));
+      await sleep(20);
+      await provided(new FakeTransaction(), () => locks.withLock('a', WAIT, idle));
+    });
+    expect(await outcomesAfter(1100, [nest(locks, 'a', 'b'), transaction])).toEqual(['done', 'deadlock']);
+  });
+
   it('lose only one if its failure also ends another cycle', async () => {
     const { locks, nest, sleep, outcomesAfter, warnings } = start();
     const callForA = () => locks.withLock('a', WAIT, idle);
@@ -142,6 +155,12 @@ describe('Calls that wait for each other', () => {
       nest(locks, 'c', 'a', { wait: '500ms' }),
     ];
     expect(await outcomesAfter(2000, calls)).toEqual(['done', 'deadlock', 'LockBusyError']);
+  });
+
+  it('are not searched any more when they have ended', async () => {
+    const { locks, nest, outcomesAfter, runtime } = start();
+    expect(await outcomesAfter(60_000, [nest(locks, 'a', 'b'), nest(locks, 'b', 'a')])).toContain('deadlock');
+    expect(runtime.pendingTimers).toBe(0);
   });
 
   it('are found between instances if an earlier call wants the same key', async () => {
@@ -224,6 +243,18 @@ describe('No call fails for a deadlock', () => {
         const lock = await locks.acquire('b');
         void sleep(8000).then(() => lock.release());
         await locks.withLock('c', call);
+      },
+    ],
+    [
+      'is a transaction without a callback, which has only started its call',
+      async ({ locks, sleep }, call) => {
+        const tx = new FakeTransaction();
+        await beginWithoutCallback(async () => tx, readTransaction);
+        await locks.withLock('b', () => tx.query('UPDATE stock SET count = 0'));
+        const started = call();
+        await sleep(8000);
+        await tx.commit();
+        await started;
       },
     ],
     [

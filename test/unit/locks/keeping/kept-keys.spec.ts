@@ -264,6 +264,21 @@ describe('A key that a transaction keeps', () => {
     expect([await locks.isDone('a', 'pay'), await locks.isLocked('a')]).toEqual([true, false]);
   });
 
+  it('delays a shutdown while it is taken again for its marker', async () => {
+    const { call, locks, memory, runtime, store, tx } = start();
+    await call(tx, 'a', { ...once('pay'), maxHold: '1m' });
+    await runtime.advance(120_000);
+    store.fail('markDone', 'hang');
+    void tx.commit();
+    await runtime.advance(100);
+    const closed = watch(locks.shutdown());
+    await runtime.advance(100);
+    expect(closed.outcome).toBe('pending');
+    store.heal();
+    await runtime.advance(100);
+    expect([closed.outcome, await memory.isDone('a', 'pay')]).toEqual([{ value: undefined }, true]);
+  });
+
   it('ends with the shutdown if the transaction never does', async () => {
     const { call, locks, memory, runtime, tx } = start();
     await call(tx, 'a', {});

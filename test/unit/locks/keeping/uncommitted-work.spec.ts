@@ -104,6 +104,16 @@ describe('Work with `once` in a transaction', () => {
     expect(await locks.isDone('a', 'pay')).toBe(false);
   });
 
+  it.each([
+    ['the one in which it has written', 'UPDATE wallets SET balance = 0'],
+    ['the first one, if it shows no write', 'SELECT withdraw(5)'],
+  ])('with two transactions follows only %s', async (_which, sql) => {
+    const { call, locks, other, tx } = start();
+    await call([tx, other], 'a', once('pay'), () => tx.query(sql));
+    await Promise.all([tx.commit(), other.rollBack()]);
+    expect(await locks.isDone('a', 'pay')).toBe(true);
+  });
+
   it('survives a rollback after a committed claim, also if it commits further work', async () => {
     const { call, locks, tx } = start();
     await call([tx], 'a', once('pay'), async () => {
@@ -243,6 +253,18 @@ describe('Work with `once` in a transaction', () => {
     expect(await locks.isDone('a', 'pay')).toBe(true);
   });
 
+  it('follows its caller if it has also written there, although the transaction of its claim has committed', async () => {
+    const { call, locks, tx } = start();
+    await call([tx], 'a', once('pay'), async () => {
+      const claimed = new TransactionWatch();
+      findScope()!.claimed(claimed);
+      await claimed.end(true);
+      await tx.query('INSERT INTO payments VALUES (1)');
+    });
+    await tx.rollBack();
+    expect(await locks.isDone('a', 'pay')).toBe(false);
+  });
+
   it('counts as done if that transaction was rolled back before the work began', async () => {
     const { call, locks, runtime, tx } = start();
     const holder = await locks.acquire('a');
@@ -274,6 +296,18 @@ describe('A call that uses the keys of its transaction', () => {
     expect(await locks.isLocked('a')).toBe(true);
     await runtime.advance(61_000);
     expect([second.outcome, await locks.isLocked('a')]).toEqual([{ value: 'ran' }, false]);
+  });
+
+  it('leaves no further key taken if the transaction ends while it waits for that', async () => {
+    const { call, locks, runtime, tx } = start();
+    const holder = await locks.acquire('b');
+    await call([tx], 'a');
+    const both = watch(call([tx], ['a', 'b'], { wait: '1m' }));
+    await runtime.advance(1000);
+    await tx.commit();
+    await holder.release();
+    await runtime.advance(1000);
+    expect([both.outcome, (await locks.list()).locks]).toEqual([{ value: 'ran' }, []]);
   });
 
   it('gets a higher token than the earlier holders of all of them', async () => {

@@ -1,11 +1,19 @@
-import { describe, expect, it } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
 import { Logger } from '@nestjs/common';
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { LockBusyError, WithLock, type WithLockDecoratorOptions, type WithLockOptions } from 'nestjs-fenced-lock';
+import {
+  LockBusyError,
+  LockError,
+  LockLostError,
+  WithLock,
+  type WithLockDecoratorOptions,
+  type WithLockOptions,
+} from 'nestjs-fenced-lock';
 import { withLocks } from 'nestjs-fenced-lock/testing';
 import { pause } from '../../../../lib/common/promises.js';
 import { readTransaction } from '../../../../lib/fencing/observed-transactions.js';
 import { beginWithoutCallback } from '../../../../lib/fencing/transactions/beginning.js';
+import { Keeper, type Use } from '../../../../lib/locks/keeping/keeper.js';
 import { refuseBeforeSenders } from '../../../../lib/locks/keeping/listener-loan.js';
 import { currentUnits, runInUnit } from '../../../../lib/locks/units/unit.js';
 import { HandlerUnit } from '../../../../lib/nest/calls/handler-unit.js';
@@ -67,6 +75,38 @@ describe('A callback in a transaction that a provider has begun', () => {
     });
   });
 
+  it.each(['a request', 'a listener'])(
+    'in %s is done after a rollback, if only its caller has written',
+    async (place) => {
+      const { locks, runtime, sleep, tx } = start();
+      const writeDuringEmail = async (): Promise<never> => {
+        const email = locks.withLock('email', ONCE, () => sleep(100));
+        await sleep(50);
+        await tx.query(WRITE);
+        await email;
+        throw new RangeError();
+      };
+      const work = () => provided(tx, writeDuringEmail);
+      const transaction = place === 'a request' ? work() : emit({}, work);
+      await Promise.all([expect(transaction).rejects.toThrow(RangeError), runtime.advance(100)]);
+      expect(await locks.isDone('email', 'pay')).toBe(true);
+    },
+  );
+
+  it.each<[Use, boolean]>([
+    ['written', true],
+    ['unknown', true],
+    ['unused', false],
+  ])('whose changes are sent only at the commit, and are %s, keeps its key: %s', async (changes, isKept) => {
+    const { locks, tx } = start();
+    const transaction = (await readTransaction(tx)!.watch!())!;
+    transaction.delaysChanges({ read: () => changes, watch: () => () => changes });
+    await provided(tx, async () => {
+      await locks.withLock('wallet', idle);
+      expect(await locks.isLocked('wallet')).toBe(isKept);
+    });
+  });
+
   it('follows the one of two transactions in which it has written', async () => {
     const { locks, pass, tx } = start();
     const inner = new FakeTransaction();
@@ -76,6 +116,14 @@ describe('A callback in a transaction that a provider has begun', () => {
     });
     await expect(transaction).rejects.toThrow(RangeError);
     expect(await locks.isDone('wallet', 'pay')).toBe(false);
+  });
+
+  it('keeps its key without a write if that transaction is also guarded', async () => {
+    const { guarded, locks, tx } = start();
+    await provided(tx, async () => {
+      await guarded(tx, () => locks.withLock('wallet', idle));
+      expect(await locks.isLocked('wallet')).toBe(true);
+    });
   });
 
   it('does not get the key of an outer transaction, whose writes it could not read', async () => {
@@ -149,6 +197,44 @@ describe('A call without the transaction that keeps its key', () => {
   });
 });
 
+describe('The key that a transaction keeps', () => {
+  it('is lent to a method that gets that transaction, also inside of another one', async () => {
+    const { pass, tx } = start();
+    await pass(tx);
+    expect(await provided(new FakeTransaction(), () => pass(tx, async () => 'ran'))).toBe('ran');
+  });
+
+  it('makes no leader', async () => {
+    const { context, locks, pass, runtime, tx } = start();
+    const onLeadershipAcquired = jest.fn<() => void>();
+    await pass(tx);
+    await context.run(tx, () => locks.elect('wallet', { onLeadershipAcquired }));
+    await runtime.advance(1000);
+    expect(onLeadershipAcquired).not.toHaveBeenCalled();
+  });
+
+  it('does not make a used ticket valid again', async () => {
+    const { context, locks, pass, tx } = start();
+    const ticket = await (await locks.acquire('wallet')).transfer({ within: '1m' });
+    await (await locks.resume(ticket)).release();
+    await pass(tx);
+    await expect(context.run(tx, () => locks.resume(ticket))).rejects.toThrow(LockError);
+  });
+});
+
+describe('A call that has borrowed the key of its own transaction', () => {
+  it.each(['a request', 'a listener'])('can begin another one in %s, without waiting for itself', async (place) => {
+    const { pass, runtime, tx } = start();
+    const work = async (): Promise<unknown> => {
+      await pass(tx);
+      return pass(tx, () => provided(new FakeTransaction(), async () => 'saved'));
+    };
+    const call = watch(place === 'a request' ? work() : emit({ ofSender: new FakeTransaction() }, work));
+    await runtime.advance(0);
+    expect(call.outcome).toEqual({ value: 'saved' });
+  });
+});
+
 describe('A listener of `emit`', () => {
   it.each([
     ['the event', 'before'],
@@ -179,6 +265,43 @@ describe('A listener of `emit`', () => {
     expect(await locks.isLocked('wallet')).toBe(isKept);
     await tx.rollBack();
     expect(await locks.isDone('wallet', 'pay')).toBe(!isKept);
+  });
+
+  it.each([
+    ['its event', true],
+    ['only its sender', false],
+  ])('leaves its key to a transaction that shows no statements, and that %s has: %s', async (place, isKept) => {
+    const { locks } = start();
+    const transaction = new Keeper();
+    const keeper = { isOpen: () => true, watch: () => transaction };
+    const passed = place === 'its event' ? [keeper] : [];
+    const listener = Object.assign(new HandlerUnit(), { findPassedKeepers: () => passed });
+    await runInUnit({ isOpen: true, keeper }, () => listener.run(() => locks.withLock('wallet', idle)));
+    expect(await locks.isLocked('wallet')).toBe(isKept);
+  });
+
+  it('leaves its key to the transaction of its event if it writes there', async () => {
+    const { locks, tx } = start();
+    await emit({ tx }, () => locks.withLock('wallet', () => tx.query(WRITE)));
+    expect(await locks.isLocked('wallet')).toBe(true);
+  });
+
+  it('leaves its key to a transaction of its own that it passes, also without a statement', async () => {
+    const { locks, pass, tx } = start();
+    await emit({}, () => pass(tx));
+    expect(await locks.isLocked('wallet')).toBe(true);
+  });
+
+  it.each([
+    ['of its sender', false],
+    ['that it has begun and guards', true],
+  ])('that calls after its end leaves its key to an unused transaction %s: %s', async (whose, isKept) => {
+    const { context, guarded, locks, runtime, sleep, tx } = start();
+    const call = () => locks.withLock('wallet', idle);
+    const send = (later: Work) => emit({}, async () => void sleep(100).then(later));
+    await (whose === 'of its sender' ? context.run(tx, () => send(call)) : send(() => guarded(tx, call)));
+    await runtime.advance(100);
+    expect(await locks.isLocked('wallet')).toBe(isKept);
   });
 
   it('waits in its own transaction, although its event has that of the sender', async () => {
@@ -212,7 +335,7 @@ describe("A listener that has borrowed its sender's key, and begins a transactio
     };
     const send = () => watch(emit({ tx }, usesAcquire ? acquireAndWork : () => locks.withLock('wallet', work)));
     await pass(tx);
-    return { ...world, steps, send };
+    return { ...world, steps, send, work };
   }
 
   it.each([false, true])('waits for the sender, which gets the key meanwhile (`acquire`: %s)', async (usesAcquire) => {
@@ -243,6 +366,81 @@ describe("A listener that has borrowed its sender's key, and begins a transactio
       expect(listener.outcome).toEqual(outcome);
     },
   );
+
+  it('also waits if its event has a further transaction', async () => {
+    const { locks, runtime, tx, work } = await startListener();
+    const listener = watch(emit({ tx, other: new FakeTransaction() }, () => locks.withLock('wallet', work)));
+    await runtime.advance(1000);
+    expect(listener.outcome).toBe('pending');
+    await tx.commit();
+    await runtime.advance(1000);
+    expect(listener.outcome).toEqual({ value: undefined });
+  });
+
+  it('also waits if it has acquired a further key since', async () => {
+    const { locks, runtime, tx, work } = await startListener();
+    const listener = watch(
+      emit({ tx }, async () => {
+        await using _wallet = await locks.acquire('wallet');
+        await using _receipt = await locks.acquire('receipt');
+        await work();
+      }),
+    );
+    await runtime.advance(1000);
+    expect(listener.outcome).toBe('pending');
+    await tx.commit();
+    await runtime.advance(1000);
+    expect(listener.outcome).toEqual({ value: undefined });
+  });
+
+  it('also waits with a second transaction that it begins meanwhile', async () => {
+    const { locks, runtime, steps, tx, work } = await startListener();
+    watch(emit({ tx }, () => locks.withLock('wallet', () => Promise.all([work(), work()]))));
+    await runtime.advance(1000);
+    expect(steps).toEqual([]);
+    await tx.commit();
+    await runtime.advance(1000);
+    expect(steps).toEqual(['begins', 'begins', 'ends', 'ends']);
+  });
+
+  it("fails after a read in the sender's, if an earlier listener has saved its work since", async () => {
+    const before = jest.fn((sender: FakeTransaction) => sender.query(READ)).mockResolvedValueOnce();
+    const { runtime, send, tx } = await startListener(before);
+    const listeners = [send(), send()];
+    await runtime.advance(1000);
+    await tx.commit();
+    await runtime.advance(1000);
+    expect(listeners.map(({ outcome }) => outcome)).toEqual([
+      { value: undefined },
+      { error: expect.objectContaining({ code: 'LOCK_OPTIONS' }) },
+    ]);
+  });
+
+  it('does not begin it if its lock ends while an earlier listener works', async () => {
+    const { locks, runtime, send, steps, tx, work } = await startListener();
+    const sendLimited = () => watch(emit({ tx }, () => locks.withLock('wallet', { maxHold: '1050ms' }, work)));
+    const listeners = [send(), sendLimited(), send()];
+    await runtime.advance(1000);
+    await tx.commit();
+    await runtime.advance(1000);
+    expect(steps).toEqual(['begins', 'ends', 'begins', 'ends']);
+    expect(listeners.map(({ outcome }) => outcome)).toEqual([
+      { value: undefined },
+      { error: expect.any(LockLostError) },
+      { value: undefined },
+    ]);
+  });
+
+  it('does not block the next listener if it has not awaited that transaction', async () => {
+    const { locks, runtime, send, sleep, tx, work } = await startListener();
+    send();
+    watch(emit({ tx }, () => locks.withLock('wallet', () => Promise.race([work(), sleep(1050)]))));
+    const last = send();
+    await runtime.advance(1000);
+    await tx.commit();
+    await runtime.advance(1000);
+    expect([last.outcome, await locks.isLocked('wallet')]).toEqual([{ value: undefined }, false]);
+  });
 
   it('causes a warning after one ttl, and ends with a shutdown', async () => {
     const { locks, runtime, send, steps, warnings } = await startListener();

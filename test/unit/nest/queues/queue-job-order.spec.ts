@@ -129,18 +129,21 @@ describe('The jobs that one worker receives for a key', () => {
     expect(started).toEqual(['1', '2', '3', '4']);
   });
 
-  it('start by their priority, and in that order among equals', async () => {
+  it.each([
+    ['1234', '56', '156234'],
+    ['5', '61432', '561432'],
+  ])('start by their priority, and in that order among equals: %s, and then %s', async (first, later, expected) => {
     const { started, worker, advance, receive, finish } = setUp();
     for (const id of ['1', '2', '3', '4']) worker.priorities.set(id, 100);
     for (const id of ['5', '6']) worker.priorities.set(id, 1);
-    await receive('1', '2', '3', '4');
-    await receive('5', '6');
+    await receive(...first.split(''));
+    await receive(...later.split(''));
     for (let returned = 0; started.length < 6;) {
       await finish(started.at(-1)!);
       for (const count = started.length; started.length === count; await advance(20))
         if (returned < worker.promoted.length) await receive(worker.promoted[returned++]!);
     }
-    expect(started).toEqual(['1', '5', '6', '2', '3', '4']);
+    expect(started.join('')).toBe(expected);
   });
 
   it('get a longer delay the farther back they stand, so that they do not return before their turn', async () => {
