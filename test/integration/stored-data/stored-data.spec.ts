@@ -33,13 +33,13 @@ async function asOperator(store: Store, use: (locks: LockManager) => Promise<voi
 }
 
 /** Runs an instance that has the jobs until `check` passes for an operator, and returns the runs that it has started. */
-async function runJobs(store: Store, contents: Contents, check: (locks: LockManager) => Promise<void>) {
+async function runJobs(store: Store, contents: Contents, check: (locks: LockManager, runs: string[]) => Promise<void>) {
   const runs: string[] = [];
   const work = async (call: string, time?: Date): Promise<unknown> =>
     runs.push(time ? `${call} ${timeOf(time)}` : call);
   const instance = await startInstance(store, createJobs(contents, work, newNameOfHourly(contents)));
   const patience = { timeoutMs: 30_000, everyMs: 200 };
-  await asOperator(store, (locks) => eventually(() => check(locks), patience)).finally(() => instance.close());
+  await asOperator(store, (locks) => eventually(() => check(locks, runs), patience)).finally(() => instance.close());
   return runs.sort();
 }
 
@@ -108,7 +108,10 @@ async function expectRetries(store: Store, contents: Contents): Promise<void> {
   await asOperator(store, async (locks) => {
     for (const name of Object.keys(repeated)) expect(await locks.retryJob(name)).toBe(true);
   });
-  const started = await runJobs(store, contents, async (locks) => {
+  const expected = Object.values(repeated).flat().sort();
+  const started = await runJobs(store, contents, async (locks, calls) => {
+    // A loop has no problem from the start of its retry on, also before its first call.
+    expect(calls.toSorted()).toEqual(expected);
     const jobs = await locks.jobs();
     for (const name of Object.keys(repeated)) {
       const { runs, incomplete } = jobs.find((job) => job.name === name)!;
@@ -118,7 +121,7 @@ async function expectRetries(store: Store, contents: Contents): Promise<void> {
       else expect(incomplete).toBeUndefined();
     }
   });
-  expect(started).toEqual(Object.values(repeated).flat().sort());
+  expect(started).toEqual(expected);
 }
 
 /** An instance with a `quarantine` grants no lock if it misses the marker, and replaces an origin that it can't read. */

@@ -193,7 +193,7 @@ describe('A Redis user who may only access one namespace', () => {
     ends.push(async () => admin.disconnect());
     await admin.flushall();
     const open = (): Promise<LockStore> =>
-      connectRedis({ nodes: redis.map(({ url }) => url), namespace: 'billing', ttlMs: 1, nodeTimeout: '5s' });
+      connectRedis({ nodes: redis.map(({ url }) => url), namespace: 'billing', ttlMs: 10, nodeTimeout: '5s' });
     const [one, other] = [new LockManager(await open()), new LockManager(await open())];
     ends.push(() => Promise.all([releaseAndShutDown(one), releaseAndShutDown(other)]));
     const lock = await one.acquire('a', { wait: '30s' });
