@@ -1,4 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { connectRedis, LockManager } from '../../../lib/index.js';
 import type { DashboardPage } from './dashboard-page.js';
 import type { PodProcess } from './pod-process.js';
 import { Stage } from './stage.js';
@@ -6,14 +7,19 @@ import { Stage } from './stage.js';
 let stage: Stage;
 let pod: PodProcess;
 let dashboard: DashboardPage;
+let operator: LockManager;
 
 beforeAll(async () => {
   stage = await Stage.start('shop-a');
   pod = stage.pods[0]!;
   dashboard = await stage.open();
+  operator = new LockManager(await connectRedis({ nodes: [stage.redis.url] }));
 }, 120_000);
 
-afterAll(() => stage?.stop());
+afterAll(async () => {
+  await operator?.shutdown();
+  await stage?.stop();
+});
 
 describe('A key in a browser', () => {
   it.each([
@@ -32,6 +38,9 @@ describe('A key in a browser', () => {
     expect(await dashboard.page.locator('#confirm-key').textContent()).toBe(key);
     await dashboard.dialog.getByRole('button', { name: 'Release' }).click();
     expect(await pod.lost(key)).toBe('taken');
+    // A release on the dashboard itself doesn't count as a loss.
+    await pod.hold(key, { ttl: '9s', label: key });
+    await operator.forceRelease(key);
     await dashboard.page.locator('.loss button', { hasText: key }).first().waitFor();
     await dashboard.page.locator('#labels th', { hasText: key }).waitFor();
     expect(await dashboard.page.locator('img, script:not([nonce]), b:not([id]), svg[onload]').count()).toBe(0);
