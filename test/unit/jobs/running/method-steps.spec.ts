@@ -56,15 +56,16 @@ describe('The marks of a run', () => {
 
 describe('The start of a run', () => {
   it('is given up if the lock is lost while the store records it', async () => {
-    const { store } = await start({ ...CATCH_UP, ttl: '300ms' });
+    // The wait for the store also ends in real time, so a stalled machine can start the run earlier, with a valid lock.
+    const wasLost: boolean[] = [];
+    const { store } = await start({ ...CATCH_UP, ttl: '300ms' }, (signal) => wasLost.push(signal.aborted));
     await pass(9900);
     store.fail('appendToLog', 'late');
     store.fail('renew', 'reject');
     await pass(700);
-    expect(starts).toEqual([]);
     store.heal();
     await pass(10_000);
-    expect(starts).toEqual([DUE]);
+    expect([starts, wasLost]).toEqual([[DUE], [false]]);
   });
 
   it('uses no attempt if a shutdown begins while the store records it', async () => {
