@@ -6,7 +6,6 @@ import { once } from 'node:events';
 import { get, type IncomingMessage, type ServerResponse } from 'node:http';
 import { PassThrough } from 'node:stream';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { isProxy } from 'node:util/types';
 import { DistributedLockModule, LockManager, MemoryStore, WithLock } from 'nestjs-fenced-lock';
 import { deferred } from './deferred.js';
 
@@ -87,7 +86,8 @@ function ignoreDisconnects(fastify: object): () => void {
   const { prototype } = Reflect.get(fastify, key).parent;
   const original: unknown = prototype.then;
   // If test files share their modules, the package has patched the method already, and does that only once.
-  if (!isProxy(original)) Reflect.set(prototype, 'then', () => undefined);
+  const isPatched = String(original).includes('skipRemainingSteps');
+  if (!isPatched) Reflect.set(prototype, 'then', () => undefined);
   return () => void Reflect.set(prototype, 'then', original);
 }
 
