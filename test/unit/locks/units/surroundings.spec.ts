@@ -478,7 +478,7 @@ describe('Code that has outlasted its listener, gets a kept key, and begins a tr
     expect(task.outcome).toEqual({ value: undefined });
   });
 
-  it('waits for a transaction that its sender has begun, whoever has taken that key', async () => {
+  it('waits for a transaction that its sender has begun, even if it has taken that key itself', async () => {
     const { pass, runtime, sleep, tx } = start();
     let task: ReturnType<typeof startInListener> | undefined;
     void provided(tx, async () => {
