@@ -179,7 +179,7 @@ export class Keeping implements KeeperUser {
   #isLentBySender(lender: Keeper, locks: readonly HeldLock[], listener: Unit): boolean {
     const tie = this.around.ties.find(({ keeper }) => keeper === lender);
     if (!tie?.isSenderAssumed) return tie?.isOfSender === true;
-    // If the listener has taken the key itself, the keeper may be its own, and would never end.
+    // If the listener has taken the key itself, the keeper may be its own. It would then wait for itself.
     return locks.some((lock) => this.keepers.listenersOfLocks.get(lock) !== listener);
   }
 

@@ -51,8 +51,8 @@ export class LateWaits {
   }
 
   /**
-   * Resolves when each call that is here now has had its time, and so has the rest of its request or job. Later calls
-   * are refused at their timeout, so a load can't delay it.
+   * Waits for the calls that are here now, and then for their requests and jobs to end. Each step has a time limit.
+   * From now on, other calls are refused at their timeout, so that a load can't delay the shutdown.
    */
   async finish(): Promise<void> {
     const { rules, runtime } = this;

@@ -22,8 +22,8 @@ class QueueJobUnit extends HandlerUnit {
   constructor(job: unknown) {
     const { queueName } = (job ?? {}) as Partial<QueueJob>;
     const describe = (): string => (queueName ? `a job of the queue ${JSON.stringify(queueName)}` : 'a queue job');
-    // Only a worker of BullMQ passes its job. Bull can't postpone one, so the first lock of its jobs must wait. Its unit
-    // begins in a locked method, which its caller awaits.
+    // Only a worker of BullMQ passes its job. Bull can't postpone one, so the first lock of its jobs must wait. For Bull,
+    // this unit begins inside of a locked method. The caller of that method awaits it, so the unit is not detached.
     const isOfBullMq = job !== undefined;
     super([], { isDetached: isOfBullMq, occupiesWorker: true, limitsFirstWait: isOfBullMq, describe });
     // With `maxStalledCount: 0`, not even a crash repeats a job.
